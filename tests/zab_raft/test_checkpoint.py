@@ -281,6 +281,33 @@ def test_loose_items_of_an_increment_that_was_cut_short_do_not_stay(
     store.close()
 
 
+@pytest.mark.usefixtures("small_transactions")
+@pytest.mark.parametrize("step", ["remove", "sync_directory"])
+def test_loose_items_leave_an_increment_alone_that_failed_when_it_was_stored(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    def fail(*_: object) -> None:
+        raise OSError("Too many open files")
+
+    def fail_to_remove() -> None:
+        monkeypatch.setattr(store._files, step, fail)
+        Checkpoint._remove_increment(store)
+
+    store = loose(tmp_path)
+    store.write({b"nodes": {b"/0": b"1"}}, 5, 1)
+    changes: Changes = {LOOSE: blocks(1), b"nodes": {b"/%d" % number: b"2" for number in range(10)}}
+    monkeypatch.setattr(store, "_remove_increment", fail_to_remove)
+    with pytest.raises(CheckpointFailed):
+        store.write(changes, 30, 4)
+    monkeypatch.setattr(store._files, "create", fail)  # the next try ends behind what goes ahead
+    with pytest.raises(CheckpointFailed):
+        store.write({**changes, LOOSE: blocks(1, 2)}, 40, 4)
+    store = loose(tmp_path)
+    assert (store.index, store.term, table(store, b"nodes")) == (30, 4, changes[b"nodes"])
+    store.write({}, 31, 4)
+    assert dict(store.source().read(LOOSE)) == blocks(1)
+
+
 def test_failure_of_lmdb_leaves_the_last_increment_and_can_be_tried_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -216,9 +216,13 @@ class Checkpoint:
                     deleted.setdefault(table, {})[key] = None
                 else:
                     ahead.setdefault(table, {})[key] = value
+        # An increment that failed may be stored all the same: its position stays, and its items get no notes again.
+        with self._environment.begin() as transaction:
+            position = self._position(transaction)
         for group in _transactions(portions(ahead)):
-            notes = [(table, key) for table, items, _ in group for key, _ in items]
-            self._commit([*group, _notes(notes, b"")], self.index, self.term)
+            keys = [(table, key) for table, items, _ in group for key, _ in items]
+            notes = [(table, key) for table, key in keys if self.get(table, key, slice(0)) is None]
+            self._commit([*group, _notes(notes, b"")], position.index, position.term)
             noted += notes
         for table, key in noted:
             if key not in ahead.get(table, ()):
