@@ -50,7 +50,8 @@ _READERS_LIMIT = 16
 
 _KEY_LENGTH = Struct(">I")
 _LONG_KEYS = b"long keys of "
-#: Which loose items were stored ahead of the rest of an increment: table, NUL, key.
+#: Which loose items were stored ahead of the rest of an increment: table, NUL, key. It has no digest: the digests and
+#: their seal have to stay as they are while the index does, or a snapshot could not go on where it broke off.
 _AHEAD = b"stored ahead"
 _SEPARATOR = b"\0"
 
@@ -268,7 +269,7 @@ class Checkpoint:
                 with self._environment.begin(write=True) as transaction:
                     digests = TableDigests(transaction, digests_table)
                     for name, table, items in puts:
-                        if name not in self._loose_tables:
+                        if name not in self._loose_tables and name != _AHEAD:
                             digests.carry_on(name, table, items)
                         _put(transaction, table, items)
                     position = Position(index, term, digests.seal)

@@ -16,6 +16,7 @@ from znoded.jute.primitives import JuteError
 from znoded.zab_raft.checkpoint import Checkpoint, CheckpointSource
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
+from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_wire import Part, encode_chunk, encode_header, encode_part
@@ -190,6 +191,26 @@ def test_a_member_that_restarts_keeps_what_it_has(loop: Loop, member: Make, tmp_
     connect(loop, leader, again)
     loop.run_until(lambda: delivered(leader))
     assert installed(again, tmp_path / "copy") == content(checkpoint)
+    checkpoint.close()
+
+
+def test_a_snapshot_goes_on_although_more_was_stored_ahead_meanwhile(
+    loop: Loop, pair: tuple[Member, Member], tmp_path: Path
+) -> None:
+    leader, lagging = pair
+    filled(tmp_path / "state", nodes=10).close()
+    checkpoint = Checkpoint(str(tmp_path / "state"), loose_tables=[b"history"])
+    source = checkpoint.source()
+    incoming = IncomingState(str(tmp_path / "2" / "incoming"), 40, 3, leader.peers.identity.incarnation)
+    incoming.write([encode_chunk(table, source.read(table))[4:] for table in source.tables() if table <= b"nodes"])
+    incoming.close()
+    (tmp_path / "state" / "increment.new").mkdir()  # the rest of the next increment cannot be written
+    nodes = {b"/%d" % number: bytes(1 << 20) for number in range(3)}
+    with pytest.raises(CheckpointFailed):
+        checkpoint.write({b"history": {b"1": b"block"}, b"nodes": nodes}, 50, 3)
+    leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
+    loop.run_until(lambda: delivered(leader))
+    assert installed(lagging, tmp_path / "copy") == content(checkpoint)
     checkpoint.close()
 
 
