@@ -119,6 +119,26 @@ def test_a_snapshot_arrives_whole(loop: Loop, pair: tuple[Member, Member], tmp_p
     checkpoint.close()
 
 
+def test_no_large_chunk_is_lost_on_a_line_that_is_slower_than_the_disk(
+    loop: Loop, pair: tuple[Member, Member], tmp_path: Path
+) -> None:
+    leader, lagging = pair
+    checkpoint = filled(tmp_path / "state", nodes=0)
+    checkpoint.write({b"created": dict.fromkeys([b"/%d" % number for number in range(13)], bytes(7 << 20))}, 41, 3)
+    leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
+    stream = leader.peers._streams[2]
+    loop.run_until(lambda: stream._reading)
+    (receiver,) = lagging.peers._receivers.values()
+    line = receiver._connection._transport
+    line.pauseProducing()
+    loop.run_until(lambda: not stream._reading)
+    line.resumeProducing()
+    loop.run_until(lambda: delivered(leader))
+    assert delivered(leader) == [True]
+    assert installed(lagging, tmp_path / "copy") == content(checkpoint)
+    checkpoint.close()
+
+
 def test_an_empty_state_arrives(loop: Loop, pair: tuple[Member, Member], tmp_path: Path) -> None:
     leader, lagging = pair
     (tmp_path / "state").mkdir()

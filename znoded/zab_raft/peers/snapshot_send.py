@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -31,6 +32,8 @@ from znoded.zab_raft.peers.snapshot_wire import (
 CHUNK_BYTES = 256 << 10
 #: So many chunks may be on their way and not stored yet.
 WINDOW_CHUNKS = 16
+#: None follows once they have so many bytes. With the largest chunk on top, that has to fit the queues of both ends.
+WINDOW_BYTES = 16 << 20
 SLICE_ITEMS = 128
 ANSWER_BYTES_LIMIT = 4096
 QUEUE_BYTES_LIMIT = 64 << 20
@@ -139,7 +142,8 @@ class SnapshotStream:
         self._seek: tuple[bytes, bytes] | None = None
         self._reading = False
         self._read_all = False
-        self._sent = self._stored = 0
+        self._sent = 0
+        self._unstored: deque[int] = deque()  # the sizes of the last ones of those
         self._next_send_s = 0.0
         self._over = False
         self._deadline = reactor.callLater(GIVE_UP_S, self._give_up)
@@ -177,7 +181,8 @@ class SnapshotStream:
         part = part_of(payload)
         if part is Part.POSITION:
             self._seek, self._read_all = decode_position(payload), False
-            self._sent = self._stored = 0
+            self._sent = 0
+            self._unstored.clear()
             if self._seek != self._position:  # a member that can store nothing gives the same one each time
                 self._position = self._seek
                 self._progressed()
@@ -185,7 +190,9 @@ class SnapshotStream:
                 self._events.snapshot_progressed(self._message.to)
                 self._pump()
         elif part is Part.STORED:
-            self._stored = decode_stored(payload)
+            count = max(0, self._sent - decode_stored(payload))
+            while len(self._unstored) > count:
+                self._unstored.popleft()
             self._progressed()
         elif part is Part.DONE:
             self._finish(True)
@@ -205,7 +212,7 @@ class SnapshotStream:
         """Read the next chunk, if the member takes it already and the rate allows it."""
         if self._connection is None or self._over or self._reading or self._read_all:
             return
-        if self._sent - self._stored >= WINDOW_CHUNKS:
+        if len(self._unstored) >= WINDOW_CHUNKS or sum(self._unstored) >= WINDOW_BYTES:
             return
         if self._pause is not None and self._pause.active():
             return
@@ -237,6 +244,7 @@ class SnapshotStream:
             self._connection.send(encode_part(Part.END))
         else:
             self._sent += 1
+            self._unstored.append(len(chunk))
             self._connection.send(chunk)
             if self._bytes_per_second:
                 now_s = self._reactor.seconds()
