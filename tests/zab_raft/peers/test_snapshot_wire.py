@@ -15,6 +15,7 @@ from znoded.jute.primitives import JuteError
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
 from znoded.zab_raft.peers.snapshot_wire import (
+    CHUNK_BYTES_LIMIT,
     Part,
     decode_chunk,
     decode_header,
@@ -27,7 +28,7 @@ from znoded.zab_raft.peers.snapshot_wire import (
     encode_stored,
     part_of,
 )
-from znoded.zab_raft.peers.wire import FRAME_BYTES_LIMIT, FrameKind, encode_frame
+from znoded.zab_raft.peers.wire import FrameKind, encode_frame
 
 BLOBS = st.binary(max_size=30)
 ITEMS = st.lists(st.tuples(BLOBS, BLOBS), min_size=1, max_size=20)
@@ -107,5 +108,5 @@ def test_a_chunk_that_lies_about_its_lengths_is_refused(body: bytes, why: str) -
 
 
 def test_a_chunk_that_is_too_long_is_not_made() -> None:
-    with pytest.raises(ValueError, match=f"{FRAME_BYTES_LIMIT} are allowed"):
-        encode_chunk(b"", [(b"", bytes(FRAME_BYTES_LIMIT))])
+    with pytest.raises(ValueError, match=f"{CHUNK_BYTES_LIMIT} are allowed"):
+        encode_chunk(b"", [(b"", bytes(CHUNK_BYTES_LIMIT))])

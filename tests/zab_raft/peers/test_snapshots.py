@@ -11,8 +11,12 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
+from tests.tree.world import World, only
 from tests.zab_raft.peers.loop import Loop, Member, connect
+from znoded.config import CELL_COMMAND_BYTES_MOST
 from znoded.jute.primitives import JuteError
+from znoded.tree.history_log import TAIL
+from znoded.tree.history_segment import BLOCKS
 from znoded.zab_raft.checkpoint import Checkpoint, CheckpointSource
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
@@ -136,6 +140,30 @@ def test_no_large_chunk_is_lost_on_a_line_that_is_slower_than_the_disk(
     loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [True]
     assert installed(lagging, tmp_path / "copy") == content(checkpoint)
+    checkpoint.close()
+
+
+@pytest.mark.parametrize("large", ["data", "acls"])
+def test_the_largest_values_of_the_history_arrive(
+    loop: Loop, pair: tuple[Member, Member], tmp_path: Path, large: str
+) -> None:
+    leader, _lagging = pair
+    house = World()
+    client = house.session()
+    client.create(b"/a")
+    if large == "data":
+        for _ in range(2):
+            client.set(b"/a", bytes(CELL_COMMAND_BYTES_MOST))
+    else:  # requests of 64 KiB are enough
+        client.set(b"/a", bytes(500_000))
+        for number in range(300):
+            client.create(b"/%d" % number, acl=only(b"digest", b"%d:" % number + b"x" * 65_000))
+    checkpoint = Checkpoint(str(tmp_path / "state"))
+    changes = house.tree.take_changes()
+    checkpoint.write({table: changes[table] for table in (BLOCKS, TAIL)}, 40, 3)
+    leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
+    loop.run_until(lambda: delivered(leader))
+    assert delivered(leader) == [True]
     checkpoint.close()
 
 

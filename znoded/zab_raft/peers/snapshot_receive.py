@@ -16,6 +16,7 @@ from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.acceptor import Incoming
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_wire import (
+    CHUNK_BYTES_LIMIT,
     Part,
     decode_header,
     encode_part,
@@ -23,10 +24,9 @@ from znoded.zab_raft.peers.snapshot_wire import (
     encode_stored,
     part_of,
 )
-from znoded.zab_raft.peers.wire import FRAME_BYTES_LIMIT
 
 ANSWERS_BYTES_LIMIT = 1 << 20
-WAITING_BYTES_LIMIT = 4 * FRAME_BYTES_LIMIT
+WAITING_BYTES_LIMIT = 64 << 20
 
 log = Logger()
 
@@ -66,7 +66,7 @@ class SnapshotReceiver:
         self._working = False
         self._at_end = False
         self._over = False
-        connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, self._received)
+        connection.open(ANSWERS_BYTES_LIMIT, CHUNK_BYTES_LIMIT, self._received)
 
     def stop(self) -> None:
         """Take no more; what is durable is kept for the next try."""

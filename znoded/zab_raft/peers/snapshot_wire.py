@@ -23,10 +23,13 @@ from crc32c import crc32c
 
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.peers.wire import FRAME_BYTES_LIMIT, FrameKind, decode_frame, encode_frame
+from znoded.zab_raft.peers.wire import FrameKind, decode_frame, encode_frame
 
 Items = Sequence[tuple[bytes, bytes]]
 
+#: An item is not cut, and may be larger than any command: a segment of the history has 1 MiB and one more block, with
+#: a znode before and behind a change (28 MiB) or with the ACLs of 511 changes (32 MiB).
+CHUNK_BYTES_LIMIT = 40 << 20
 FRAME_LENGTH_BYTES = 4
 _FRAME = Struct(">IB")
 _CHUNK_FRAME = Struct(">IBI")
@@ -104,8 +107,8 @@ def encode_chunk(table: bytes, items: Items) -> bytes:
     lengths = Struct(f">{2 * len(items)}I").pack(*map(len, keys), *map(len, values))
     body = b"".join((_CHUNK.pack(len(items), len(table)), lengths, table, *keys, *values))
     size_bytes = 1 + _CHECKSUM.size + len(body)
-    if size_bytes > FRAME_BYTES_LIMIT:
-        raise ValueError(f"a chunk of {size_bytes} bytes; {FRAME_BYTES_LIMIT} are allowed")
+    if size_bytes > CHUNK_BYTES_LIMIT:
+        raise ValueError(f"a chunk of {size_bytes} bytes; {CHUNK_BYTES_LIMIT} are allowed")
     return _CHUNK_FRAME.pack(size_bytes, Part.CHUNK, crc32c(body)) + body
 
 
