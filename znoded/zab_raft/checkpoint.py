@@ -389,9 +389,7 @@ class CheckpointSource:
         """All items of a small table."""
         return self.items(table, b"", sys.maxsize)
 
-    def items(
-        self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize
-    ) -> list[tuple[bytes, bytes]]:
+    def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> list[tuple[bytes, bytes]]:
         """The next items, at most `count`, in the order of their keys, behind the key `after`, which may be empty.
 
         No more follows once they have `bytes_most` bytes.
