@@ -11,7 +11,7 @@ from znoded.jute.records import Acl
 from znoded.tree import quota
 from znoded.tree.acl import CREATE, OPEN_ACL_RECORD, Acls, fix_acl
 from znoded.tree.history_block import PARENT_END
-from znoded.tree.paths import check_name
+from znoded.tree.paths import NUL, check_name
 from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import ends_of_path_and_data, int_at, is_null
 from znoded.tree.sequence import numbered
@@ -101,7 +101,7 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     if path is None:
         raise JuteError("a create of a null path")
     slash = path.rfind(b"/")
-    if slash < 0 or b"\0" in path:
+    if slash < 0 or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     acl = None
     if wanted_acl is not None:
@@ -150,7 +150,7 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
-    if path.startswith(quota.ROOT_SLASH):
+    if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
         quota.node_created(tree, path)
     return path, stat
 

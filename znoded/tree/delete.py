@@ -10,7 +10,7 @@ from znoded.jute.primitives import JuteError
 from znoded.tree import quota
 from znoded.tree.acl import DELETE
 from znoded.tree.history_block import PARENT_END
-from znoded.tree.paths import parent_of
+from znoded.tree.paths import NUL, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import end_of_buffer, int_at, is_null
 from znoded.tree.znode import data_bytes_of, owner_of, version_of, with_child_deleted
@@ -38,7 +38,7 @@ def delete(tree: Tree, time_ms: int, session: Session, identities: bytes, record
 def delete_node(tree: Tree, identities: bytes, path: bytes, version: int) -> None:
     """Delete a znode if its version is `version` or that is -1. Raises Refused, in the order of protocol facts 3."""
     slash = path.rfind(b"/")
-    if slash < 0 or b"\0" in path or path in RESERVED:
+    if slash < 0 or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent = path[:slash] or b"/"
     if parent not in tree.nodes:
@@ -77,7 +77,7 @@ def remove_node(tree: Tree, path: bytes) -> None:
     tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_node[PARENT_END]))
     tree.events.append((_NODE_DELETED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
-    if path.startswith(quota.ROOT_SLASH):
+    if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
         quota.limits_changed(tree, path)
     if tree.quotas:
         quota.count(tree, path, -1, -data_bytes_of(node))

@@ -5,6 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
+#: As numbers: `in` tries bytes as a number first, and the error that it makes and drops takes most of its time.
+NUL, _SLASH = b"\0/"
+
 # No possessive group is in these: that of Python 3.11 before 3.11.5 takes what it should not (its issue 106052).
 _PLAIN = re.compile(rb"[ -~]+")
 #: ZooKeeper judges UTF-16 units, so everything beyond the first plane is out with the surrogates; so are control
@@ -22,7 +25,7 @@ def check_path(path: bytes) -> bool:
 
 def check_name(name: bytes) -> bool:
     """Whether `name` may be the last part of a path."""
-    return name not in (b"", b".", b"..") and b"/" not in name and _has_valid_characters(name)
+    return name not in (b"", b".", b"..") and _SLASH not in name and _has_valid_characters(name)
 
 
 def _has_valid_characters(path: bytes) -> bool:

@@ -12,7 +12,7 @@ _unpack_int = INT.unpack_from
 def ends_of_path_and_data(record: bytes) -> tuple[int, int]:
     """Where the path that begins a record ends, and the data behind it, each null or not. Raises JuteError.
 
-    In one go, since every create comes by; `set_data` does the same in place.
+    In one go, since every create comes by.
     """
     try:
         (path_bytes,) = _unpack_int(record, 0)
@@ -47,5 +47,5 @@ def int_at(record: bytes, position: int) -> int:
 
 
 def is_null(record: bytes, position: int) -> bool:
-    """Whether the buffer or string at `position` is null, and not just empty."""
-    return record.startswith(b"\xff\xff\xff\xff", position)
+    """Whether the buffer or string at `position`, whose length is valid, is null, and not just empty."""
+    return record[position] == 0xFF
