@@ -4,7 +4,7 @@ packed  int count, int length of the paths, int length of the ACLs
         longs: revisions · longs: times in ms · ints: lengths of the znodes before, then after · a byte each: kinds
         shorts: 0 or the place of an ACL in the list, nothing if there are none · paths with NULs between them
         ACLs, each as int length and vector of entries · 32 bytes for each creation and deletion
-        znodes before · znodes after, for the last change of each path and for quotas: for others the next one has it
+        znodes before · znodes after, each of which may be left out if the next change of its path has it
 """
 
 from __future__ import annotations
@@ -49,6 +49,8 @@ SEPARATOR = b"\0"
 CREATED, DELETED, DATA_CHANGED, ACL_CHANGED = map(int, ChangeKind)
 _HEAD = struct.Struct(">III")
 _END_BYTES = 32
+#: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
+_REPEATED_PART = 4
 
 
 def kept_acl(acl: Acls | None) -> Acls | None:
@@ -91,24 +93,29 @@ class Block:
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", b"") if acls.count(None) == count else _pack_acls(acls)
-        afters: Sequence[bytes] = self._afters
-        if len(self._last_places) < count:
-            afters = some = [b""] * count
-            for place in self._last_places.values():
-                some[place] = self._afters[place]
-            # The usage changes with no record of it, so that the next change does not tell what one made.
-            if ROOT_SLASH in paths:
-                for place, path in enumerate(self.paths):
-                    if path.startswith(ROOT_SLASH):
-                        some[place] = self._afters[place]
-        nodes = *self._befores, *afters
-        columns = struct.pack(f">{2 * count}q{2 * count}I", *self.revisions, *self._times, *map(len, nodes))
+        nodes = self._befores + self._kept_afters(has_quotas=ROOT_SLASH in paths)
+        longs = struct.Struct(f">{count}q").pack
+        columns = longs(*self.revisions), longs(*self._times), struct.Struct(f">{2 * count}I").pack(*map(len, nodes))
         head = _HEAD.pack(count, len(paths), len(acl_list))
-        return b"".join((head, columns, self.kinds, numbers, paths, acl_list, *self._parent_ends, *nodes))
+        parent_ends = filter(None, self._parent_ends)
+        return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes])
+
+    def _kept_afters(self, has_quotas: bool) -> tuple[bytes, ...]:
+        """The znodes after the changes. Those that a later change has are left out, if they are many.
+
+        Not with quotas: their usage changes with no record of it, so that the next change does not tell what one made.
+        """
+        count = len(self.paths)
+        if has_quotas or len(self._distinct_paths) > count - count // _REPEATED_PART:
+            return self._afters
+        afters = [b""] * count
+        for place in dict(zip(self.paths, range(count), strict=True)).values():
+            afters[place] = self._afters[place]
+        return tuple(afters)
 
     @cached_property
-    def _last_places(self) -> dict[bytes, int]:
-        return dict(zip(self.paths, range(len(self.paths)), strict=True))
+    def _distinct_paths(self) -> set[bytes]:
+        return set(self.paths)
 
     @cached_property
     def parents(self) -> list[bytes]:
@@ -168,7 +175,7 @@ class Block:
     def touched(self) -> Touched:
         """The paths whose znodes changed, their children included."""
         if self.kinds.count(DATA_CHANGED) == len(self.kinds):
-            return Touched((), self._last_places.keys(), ())
+            return Touched((), self._distinct_paths, ())
         first_kinds = dict(zip(reversed(self.paths), reversed(self.kinds), strict=True))
         absent = [path for path, kind in first_kinds.items() if kind == CREATED]
         others = [path for path, kind in first_kinds.items() if kind != CREATED]

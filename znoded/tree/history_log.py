@@ -26,10 +26,10 @@ from znoded.tree.history_segment import (
     Segment,
     block_key,
     decode_segment,
-    directory_lines,
     ends_of,
     first_revision,
     make_directory,
+    mark,
     tops_of,
     with_checksum,
     without_checksum,
@@ -108,7 +108,7 @@ class HistoryLog:
         self._sealed: deque[SealedSegment] = deque()
         self._stored: list[Segment] = []
         self._unsealed_bytes = 0
-        self._lines: list[bytes] = []  # the directory of what will be the next segment
+        self._marks: dict[bytes, bytes] = {}  # the directory of what will be the next segment
         self._unsealed: list[bytes] = []  # the keys of its blocks
         #: The keys in the tail's table, or that may be there; and whether it has the right value.
         self._tail_keys: dict[bytes, bool] = {}
@@ -154,14 +154,14 @@ class HistoryLog:
             yield key, Block(records)
 
     def _append(self, key: bytes, data: bytes, block: Block) -> None:
-        absent, changed, of_children = (SEPARATOR.join((*paths, b"")) for paths in block.touched())
+        absent, changed, of_children = block.touched()
         last_time_ms = block.time_ms(len(block.paths) - 1)
-        touched = SEPARATOR + absent + changed + of_children
+        touched = SEPARATOR.join((b"", *absent, *changed, *of_children, b""))
         checksummed = with_checksum(data)
         self._tail.append(TailBlock(key, checksummed, touched, block.revisions[-1], last_time_ms))
         self._tail_bytes += len(checksummed)
-        for names, how in ((absent, ABSENT), (changed, CHANGED), (of_children, OF_CHILDREN)):
-            self._lines += directory_lines(names, len(self._unsealed), how)
+        for paths, how in ((absent, ABSENT), (changed, CHANGED), (of_children, OF_CHILDREN)):
+            mark(self._marks, paths, len(self._unsealed), how)
         self._unsealed.append(key)
         self._unsealed_bytes += len(data)
         self.size_bytes += len(data)
@@ -177,7 +177,7 @@ class HistoryLog:
         parts = [memoryview(value)[start:end] for start, end in pairwise(chain((0,), block_ends))]
         tail.extend(block._replace(checksummed=part) for block, part in zip(blocks, parts, strict=True))
 
-        pages = make_directory(self._lines)
+        pages = make_directory(self._marks)
         directory_bytes = sum(map(len, pages))
         directory = list(map(with_checksum, pages))
         self._sealed.append(
@@ -196,7 +196,7 @@ class HistoryLog:
             )
         )
         self.size_bytes += directory_bytes
-        self._unsealed, self._unsealed_bytes, self._lines = [], 0, []
+        self._unsealed, self._unsealed_bytes, self._marks = [], 0, {}
 
     # ---- dropping
 

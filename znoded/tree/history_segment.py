@@ -1,7 +1,8 @@
 """A segment of the history: some blocks in a row that are in the checkpoint, and a directory of whom they are about.
 
-The directory is the sorted list of the paths that the blocks touch, each with the number of the block and how it
-touches the znode. It lies in the checkpoint too, cut into pages; the first path of each page is kept here.
+The directory is the sorted list of the paths that the blocks touch, each with its marks: two bytes for each of these
+blocks, its number and how it touches the znode. It lies in the checkpoint too, cut into pages; the first path of each
+page is kept here.
 
 All blocks of a segment are one value of the checkpoint, and so are all pages: what a store costs is counted by values
 more than by bytes. Readers want a part of them, a block or a page, which has its own checksum.
@@ -27,10 +28,9 @@ BLOCKS, DIRECTORIES, SEGMENTS = b"history", b"history_paths", b"history_segments
 #: Those whose items only the segments refer to: they can be stored before them.
 LOOSE_TABLES = (BLOCKS, DIRECTORIES)
 
-#: A block in its segment is told by a byte that can be neither of those between paths and lines.
+#: A block in its segment is told by a byte that cannot be the one between paths and marks.
 BLOCKS_MOST = 200
 _FIRST_NUMBER = 32
-_LINE_END = b"\1"
 #: About so long are the pages of a directory.
 PAGE_BYTES = 3_900
 #: So much of the first path of a page is kept.
@@ -73,10 +73,11 @@ def first_revision(key: bytes) -> int:
     return revision
 
 
-def directory_lines(names: bytes, number: int, how: int) -> list[bytes]:
-    """What the directory has of paths, with a NUL after each, that the block of that number in its segment touches."""
-    suffix = bytes((_FIRST_NUMBER + number, how))
-    return names.replace(SEPARATOR, SEPARATOR + suffix + _LINE_END).split(_LINE_END)[:-1]
+def mark(marks: dict[bytes, bytes], paths: Iterable[bytes], number: int, how: int) -> None:
+    """Note in the `marks` of a segment, which are by path, how its block of that number touches these paths."""
+    new = bytes((_FIRST_NUMBER + number, how))
+    for path in paths:
+        marks[path] = marks.get(path, b"") + new
 
 
 class Touch(NamedTuple):
@@ -141,21 +142,19 @@ class Segment(NamedTuple):
         needle = path + SEPARATOR
         for page in self._pages(path, read):
             if needle in page:
-                paths, suffixes = _unpack(page)
-                at = bisect_left(paths, path)
-                while at < len(paths) and paths[at] == path:
-                    number, how = suffixes[at]
-                    yield Touch(path, self.keys[number - _FIRST_NUMBER], how)
-                    at += 1
+                yield from self._touches_in(page, path, needle)
 
     def touches(self, low: bytes, high: bytes, read: ReadStored) -> Iterator[Touch]:
         """What the directory has of the paths from `low` on and below `high`, sorted. Raises Unreadable."""
         if low >= high:
             return
         for page in self._pages(low, read, high):
-            paths, suffixes = _unpack(page)
-            for at in range(bisect_left(paths, low), bisect_left(paths, high)):
-                number, how = suffixes[at]
+            yield from self._touches_in(page, low, high)
+
+    def _touches_in(self, page: bytes, low: bytes, high: bytes) -> Iterator[Touch]:
+        paths, marks = _unpack(page)
+        for at in range(bisect_left(paths, low), bisect_left(paths, high)):
+            for number, how in zip(marks[at][::2], marks[at][1::2], strict=True):
                 yield Touch(paths[at], self.keys[number - _FIRST_NUMBER], how)
 
     def blocks_about(self, path: bytes, read: ReadStored) -> set[bytes]:
@@ -168,8 +167,8 @@ class Segment(NamedTuple):
             for page in self._pages(low, read, high):
                 if len(numbers) == len(self.keys):
                     break
-                paths, suffixes = _unpack(page)
-                numbers.update([suffix[0] for suffix in suffixes[bisect_left(paths, low) : bisect_left(paths, high)]])
+                paths, marks = _unpack(page)
+                numbers.update(b"".join(marks[bisect_left(paths, low) : bisect_left(paths, high)])[::2])
         return {self.keys[number - _FIRST_NUMBER] for number in numbers}
 
     def _pages(self, low: bytes, read: ReadStored, high: bytes | None = None) -> Iterator[bytes]:
@@ -196,11 +195,13 @@ def _ends(count: int) -> struct.Struct:
     return struct.Struct(f">{count}I")
 
 
-def make_directory(lines: list[bytes]) -> list[bytes]:
-    """The pages of a directory made of the `directory_lines` of all blocks."""
-    lines.sort()
-    lines_each = max(1, PAGE_BYTES * len(lines) // (sum(map(len, lines)) + len(lines)))
-    return [SEPARATOR.join(lines[start : start + lines_each]) for start in range(0, len(lines), lines_each)]
+def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
+    """The pages of a directory, made of what `mark` noted of all blocks."""
+    paths = sorted(marks)
+    pieces = paths * 2
+    pieces[::2], pieces[1::2] = paths, map(marks.__getitem__, paths)
+    pieces_each = 2 * max(1, PAGE_BYTES * len(paths) // len(SEPARATOR.join(pieces)))
+    return [SEPARATOR.join(pieces[start : start + pieces_each]) for start in range(0, len(pieces), pieces_each)]
 
 
 def tops_of(pages: Iterable[bytes]) -> list[bytes]:
