@@ -97,19 +97,23 @@ def _the_vote_is_forgotten_at_a_restart() -> list[Plant]:
     return [(CellRecovery, "read", change)]
 
 
+def _before_each_command(tamper: Callable[[Tree, bytes], bytes]) -> list[Plant]:
+    def change(apply_batch: Any) -> Any:
+        return lambda tree, zxid, commands: apply_batch(tree, zxid, (tamper(tree, command) for command in commands))
+
+    return [(Tree, "apply_batch", change)]
+
+
 def _admitting(keep: Callable[[Any, int, int], None]) -> list[Plant]:
-    def change(apply: Any) -> Any:
-        def lenient(tree: Any, zxid: int, command: bytes) -> Any:
-            if len(command) >= HEAD_BYTES:
-                _, session_id, attach, sequence, _, _ = HEAD.unpack_from(command)
-                session = tree.sessions.get(session_id)
-                if session is not None and sequence > 0:
-                    keep(session, attach, sequence)
-            return apply(tree, zxid, command)
+    def lenient(tree: Tree, command: bytes) -> bytes:
+        if len(command) >= HEAD_BYTES:
+            _, session_id, attach, sequence, _, _ = HEAD.unpack_from(command)
+            session = tree.sessions.get(session_id)
+            if session is not None and sequence > 0:
+                keep(session, attach, sequence)
+        return command
 
-        return lenient
-
-    return [(Tree, "apply", change)]
+    return _before_each_command(lenient)
 
 
 def _commands_apply_twice() -> list[Plant]:
@@ -203,13 +207,7 @@ def _clients_stay_when_a_snapshot_comes() -> list[Plant]:
 
 
 def _each_member_has_its_own_time() -> list[Plant]:
-    def change(apply: Any) -> Any:
-        def timed(tree: Any, zxid: int, command: bytes) -> Any:
-            return apply(tree, zxid, struct.pack(">q", wall_ms()) + command[8:])
-
-        return timed
-
-    return [(Tree, "apply", change)]
+    return _before_each_command(lambda _tree, command: struct.pack(">q", wall_ms()) + command[8:])
 
 
 def _a_checkpoint_without_the_sequence_numbers() -> list[Plant]:

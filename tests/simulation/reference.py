@@ -6,7 +6,7 @@ that any read can be compared with the state that it says it saw.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from tests.zab_raft.core.history import require
@@ -87,11 +87,12 @@ class ObservedTree(Tree):
     observe: Callable[[ObservedTree, int, bytes, Applied], None] | None = None
     loaded: Callable[[Tree], None] | None = None
 
-    def apply(self, zxid: int, command: bytes) -> Applied:
-        result = super().apply(zxid, command)
-        if self.observe is not None:
-            self.observe(self, zxid, command, result)
-        return result
+    def apply_batch(self, first_zxid: int, commands: Iterable[bytes]) -> Iterator[Applied]:
+        commands = list(commands)
+        for command, result in zip(commands, super().apply_batch(first_zxid, commands), strict=True):
+            if self.observe is not None:
+                self.observe(self, self.zxid, command, result)
+            yield result
 
     def load(self, read_table: ReadTable) -> None:
         super().load(read_table)

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 log = Logger()
 
-REPLY_BYTES = REPLY.size
 SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
 #: Where the op of a command begins: its first byte is 0xFF for the internal ones, which are negative.
 OP_OFFSET = struct.calcsize(">qqqq")
@@ -48,7 +47,7 @@ class Delivery:
         """Apply commands that follow each other in the log, and send what comes of them."""
         member = self._member
         tree = member.tree
-        apply = tree.apply
+        applied = tree.apply_batch(first_zxid, commands)
         events = tree.events
         watchers = member.watches.watchers
         find = member.sessions.get
@@ -56,12 +55,12 @@ class Delivery:
         to_flush = self._to_flush
         pack = REPLY.pack
         lagging = self.lagging
-        for zxid, command in enumerate(commands, first_zxid):
+        for command in commands:
             if lagging:
                 self._catch_up(command)
-            session_id, attach, sequence, error, body = apply(zxid, command)
+            session_id, attach, sequence, error, body = next(applied)
             if watchers:
-                self._notify(zxid)
+                self._notify(tree.zxid)
             events.clear()
             if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
                 continue
@@ -80,8 +79,9 @@ class Delivery:
                 continue
             # The oldest write of this connection was applied: answer it, and what waited for it.
             xid, _, connection.last_received = pending.popleft()
-            connection.out.append(pack(REPLY_HEADER_BYTES + len(body), xid, zxid, error) + body)
-            connection.out_bytes += REPLY_BYTES + len(body)
+            length = REPLY_HEADER_BYTES + len(body)
+            connection.out.append(pack(length, xid, tree.zxid, error) + body)
+            connection.out_bytes += 4 + length
             connection.answered_sequence = sequence
             connection.writes_answered += 1
             if not connection.touched:
@@ -120,18 +120,9 @@ class Delivery:
     def flush(self) -> None:
         """Send what the batch made."""
         touched, self._to_flush = self._to_flush, []
-        now = time.monotonic()
-        zxid = self._member.tree.zxid
-        count_answers = self._member.stats.answered
+        self._count_answers(touched)
         for connection in touched:
             connection.touched = False
-            answered = connection.writes_answered
-            if answered:
-                connection.writes_answered = 0
-                latency_ms = (now - connection.last_received) * 1000
-                connection.last_zxid = zxid
-                connection.stats.answered(answered, latency_ms)
-                count_answers(answered, latency_ms)
             if not connection.pending and connection.waits_for_writes:
                 connection.waits_for_writes = False
                 self._member.turns.wait(connection)
@@ -142,6 +133,19 @@ class Delivery:
                     connection.go_on()
             except Exception:
                 self._failed(connection)
+
+    def _count_answers(self, connections: list[ClientConnection]) -> None:
+        """Put the writes that were answered into the figures."""
+        now = time.monotonic()
+        zxid = self._member.tree.zxid
+        stats = self._member.stats
+        for connection in connections:
+            if answered := connection.writes_answered:
+                connection.writes_answered = 0
+                connection.last_zxid = zxid
+                latency_ms = (now - connection.last_received) * 1000.0
+                connection.stats.answered(answered, latency_ms)
+                stats.answered(answered, latency_ms)
 
     def _notify(self, zxid: int) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node."""

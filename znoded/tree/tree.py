@@ -6,7 +6,7 @@ same commands holds the same state, gives the same replies and fires the same ev
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from znoded.jute.errors import ErrorCode
@@ -14,7 +14,7 @@ from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
-from znoded.tree import tables
+from znoded.tree import batch, tables
 from znoded.tree.acl import OPEN_ACL, Acls, Identity, allowed, size_bytes
 from znoded.tree.commands import (
     ATTACH,
@@ -122,13 +122,14 @@ class Tree:
     def apply(self, zxid: int, command: bytes) -> Applied:
         """Carry out one command. Its events are appended to `events`, and its changes to `history`."""
         self.zxid = zxid
-        self.dirty_bytes += len(command)
-        if len(command) < HEAD_BYTES:
+        command_bytes = len(command)
+        self.dirty_bytes += command_bytes
+        if command_bytes < HEAD_BYTES:
             return 0, 0, 0, ErrorCode.MARSHALLING_ERROR, b""
         time_ms, session_id, attach, sequence, op, identities_bytes = unpack_head(command)
         self.time_ms = time_ms
         record_at = HEAD_BYTES + identities_bytes
-        if not HEAD_BYTES <= record_at <= len(command):
+        if identities_bytes < 0 or record_at > command_bytes:
             return session_id, attach, sequence, ErrorCode.MARSHALLING_ERROR, b""
         try:
             act = client_op(op)
@@ -148,6 +149,13 @@ class Tree:
         except JuteError:
             return session_id, attach, sequence, ErrorCode.MARSHALLING_ERROR, b""
         return session_id, attach, sequence, 0, body
+
+    def apply_batch(self, first_zxid: int, commands: Iterable[bytes]) -> Iterator[Applied]:
+        """What `apply` makes of each command, faster. One is carried out when its result is asked for, not before.
+
+        In between, the tree may be read and its events cleared; it must not be changed, nor its changes taken.
+        """
+        return batch.apply_batch(self, first_zxid, commands)
 
     # ---- rights
 

@@ -1,0 +1,99 @@
+"""A batch, with its fast path, does to the byte what `Tree.apply` does with the same commands."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from tests.tree.test_quota import LIMITS, STATS, Q, hard, put_quota
+from tests.tree.world import EPHEMERAL, Client, World, only
+from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op
+from znoded.jute.records import SetDataRequest
+from znoded.tree.commands import encode_command, encode_identities
+from znoded.tree.options import TreeOptions
+from znoded.tree.tables import SESSIONS
+from znoded.tree.tree import Tree
+from znoded.tree.znode import INT32_MAX, with_version
+
+OWNER = (b"digest", b"owner:hash")
+VERSIONS = {b"/old": INT32_MAX - 1, b"/older": -3}
+PATHS = (b"/a", b"/own", b"/limited", b"/ephemeral", *VERSIONS, Q + b"/limited" + LIMITS, Q + b"/limited" + STATS)
+
+requests = st.builds(
+    SetDataRequest,
+    st.sampled_from((*PATHS, b"/", b"/zz", b"/absent", b"", None)),
+    st.sampled_from((b"x", b"", None, b"more than the quota", hard(data_bytes=100))),
+    st.sampled_from((-1, -1, -1, 0, 1)),
+)
+#: Most commands are in order; others end their session, are out of their turn, or have bytes cut off or changed.
+flaws = st.sampled_from(("",) * 12 + ("close", "attach", "repeated", "cut", "byte"))
+steps = st.lists(st.tuples(st.integers(0, 1), requests, flaws, st.integers(0, 120)), min_size=5, max_size=30)
+
+
+def furnished(has_quota: bool) -> tuple[Tree, list[Client]]:
+    house = World(TreeOptions(enforce_quota=True))
+    owner, other = house.session(1 << 56 | 1, OWNER), house.session(1 << 56 | 2)
+    for path in (b"/a", b"/zz", b"/limited", *VERSIONS):
+        owner.create(path)
+    owner.create(b"/own", acl=only(*OWNER))
+    other.create(b"/ephemeral", flags=EPHEMERAL)
+    for path, version in VERSIONS.items():
+        house.tree.replace(path, with_version(house.tree.nodes[path], version))
+    if has_quota:
+        put_quota(owner, b"/limited", hard(data_bytes=10))
+    house.tree.take_changes()
+    return house.tree, [owner, other]
+
+
+def next_command(tree: Tree, client: Client, request: SetDataRequest, flaw: str = "", place: int = 0) -> bytes:
+    session = tree.sessions.get(client.id)
+    client.sequence = session.sequence if session else client.sequence
+    head = tree.zxid, client.id, client.attach - (flaw == "attach"), client.sequence + (flaw != "repeated")
+    op = Op.CLOSE_SESSION if flaw == "close" else Op.SET_DATA
+    client.sequence += 1
+    command = encode_command(*head, op, encode_identities(client.identities), request.encode())
+    if flaw == "byte":
+        return command[:place] + b"\xff" + command[place + 1 :]
+    return command[:place] if flaw == "cut" else command
+
+
+def state_of(tree: Tree) -> tuple[Any, ...]:
+    sequences = {session.id: session.sequence for session in tree.sessions.values()}
+    return tree.zxid, tree.time_ms, tree.dirty_bytes, dict(tree.nodes), dict(tree.quotas), list(tree.events), sequences
+
+
+@settings(max_examples=400)
+@given(st.booleans(), steps)
+def test_results_state_events_and_history_are_those_of_apply(has_quota: bool, steps: list[Any]) -> None:
+    (plain, clients), (fast, _) = furnished(has_quota), furnished(has_quota)
+    commands, expected = [], []
+    for number, *asked in steps:
+        commands.append(next_command(plain, clients[number], *asked))
+        expected.append((plain.apply(plain.zxid + 1, commands[-1]), state_of(plain)))
+
+    assert [(result, state_of(fast)) for result in fast.apply_batch(fast.zxid + 1, commands)] == expected
+    fast_changes, plain_changes = fast.take_changes(), plain.take_changes()
+    assert fast_changes.pop(SESSIONS).items() >= plain_changes.pop(SESSIONS).items()  # one too many does no harm
+    assert fast_changes == plain_changes
+
+
+def test_a_session_that_ended_within_the_batch_writes_no_more() -> None:
+    (plain, [client, _]), (fast, _) = furnished(False), furnished(False)
+    commands = []
+    for flaw in ("", "close", ""):
+        commands.append(next_command(plain, client, SetDataRequest(b"/a", b"x", -1), flaw))
+        plain.apply(plain.zxid + 1, commands[-1])
+    errors = [error for *_, error, _ in fast.apply_batch(fast.zxid + 1, commands)]
+    assert errors == [ErrorCode.OK, ErrorCode.OK, ErrorCode.SESSION_EXPIRED]
+
+
+@pytest.mark.parametrize("path", [b"/a", b"/own", b"/limited"])
+def test_an_acl_or_a_quota_does_not_close_the_fast_path(path: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    tree, [owner, _] = furnished(has_quota=True)
+    monkeypatch.delattr(Tree, "apply")
+    [(*_, error, _)] = tree.apply_batch(tree.zxid + 1, [next_command(tree, owner, SetDataRequest(path, b"x", 0))])
+    assert error == ErrorCode.OK

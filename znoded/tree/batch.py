@@ -1,0 +1,83 @@
+"""Commands in a row, as the log gives them, with a fast path for the most common one: a setData that succeeds.
+
+The fast path refuses nothing. Whatever is in doubt goes to `Tree.apply` before anything was changed, and that alone
+says what a command means; `tests/tree/test_batch.py` holds the two against each other.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+from znoded.jute.ops import Op
+from znoded.jute.primitives import INT, JuteError
+from znoded.tree import quota
+from znoded.tree.acl import WRITE
+from znoded.tree.commands import HEAD, HEAD_BYTES
+from znoded.tree.history_block import DATA_CHANGED
+from znoded.tree.refusal import Refused
+from znoded.tree.znode import DATA_FIELDS, KEPT_WITH_DATA, STAT_BYTES, data_bytes_of
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Applied, Tree
+
+_SET_DATA = int(Op.SET_DATA)
+_STAT_AT = -STAT_BYTES
+#: Read without its sign, a negative length leads beyond the end of any command.
+_LENGTH = struct.Struct(">I")
+
+
+def apply_batch(tree: Tree, first_zxid: int, commands: Iterable[bytes]) -> Iterator[Applied]:
+    """See `Tree.apply_batch`."""
+    nodes, acls, sessions, quotas, events = tree.nodes, tree.acls, tree.sessions, tree.quotas, tree.events
+    dirty_nodes, dirty_sessions, record = tree.dirty.nodes, tree.dirty.sessions, tree.history.add
+    unpack_head, unpack_length, unpack_int = HEAD.unpack_from, _LENGTH.unpack_from, INT.unpack_from
+    unpack_kept, pack_stat = KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
+    known_id = None  # that of `session`: the commands of one session mostly come together
+    for zxid, command in enumerate(commands, first_zxid):
+        stat = None
+        try:
+            time_ms, session_id, attach, sequence, op, identities_bytes = unpack_head(command)
+            if op == _SET_DATA and identities_bytes >= 0:
+                record_at = HEAD_BYTES + identities_bytes
+                path_at = record_at + 4
+                data_at = path_at + unpack_length(command, record_at)[0]
+                (data_bytes,) = unpack_length(command, data_at)
+                version_at = data_at + 4 + data_bytes
+                (wanted_version,) = unpack_int(command, version_at)
+                path = command[path_at:data_at]
+                if session_id != known_id:
+                    session = sessions[session_id]
+                    known_id = session_id
+                    dirty_sessions.add(session_id)
+                before, acl = nodes[path], acls.get(path)
+                if acl is not None:
+                    tree.require(WRITE, path, command[HEAD_BYTES:record_at])
+                if quotas:
+                    quota.check(tree, path, 0, data_bytes - data_bytes_of(before))
+                czxid, ctime, version, middle, tail = unpack_kept(before, _STAT_AT)
+                if (
+                    attach == session.attach
+                    and sequence == session.sequence + 1
+                    and (wanted_version == -1 or wanted_version == version)
+                    and version >= 0
+                    and (path < quota.ROOT_SLASH or path >= quota.BEHIND_ROOT)
+                ):
+                    stat = pack_stat(czxid, zxid, ctime, time_ms, version + 1, middle, data_bytes, tail)
+        except (struct.error, OverflowError, KeyError, Refused, JuteError):
+            pass  # malformed, null, of nobody, of nothing, forbidden, or a version that wraps
+        if stat is None:
+            known_id = None  # this may end it
+            yield tree.apply(zxid, command)
+            continue
+        tree.zxid = zxid
+        tree.time_ms = time_ms
+        tree.dirty_bytes += len(command)
+        session.sequence = sequence
+        nodes[path] = dirty_nodes[path] = node = command[data_at:version_at] + stat
+        record((zxid, time_ms, DATA_CHANGED, path, before, node, acl, b""))
+        events.append((DATA_CHANGED, path, acl))
+        if quotas:
+            quota.count(tree, path, 0, len(node) - len(before))
+        yield session_id, attach, sequence, 0, stat
