@@ -27,7 +27,7 @@ from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.sasl import SaslFailure
 from znoded.server.turns import TURN_S
 from znoded.tree.acl import size_bytes
-from znoded.tree.commands import HEAD
+from znoded.tree.commands import HEAD, HEAD_START, STARTED_HEAD
 from znoded.tree.znode import STAT_BYTES
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ class Pipeline:
         unpack = REQUEST.unpack_from
         unpack_int = INT.unpack_from
         pack = REPLY.pack
-        pack_head = HEAD.pack
+        start_head, pack_head = HEAD_START.pack, STARTED_HEAD.pack
         commands: list[bytes] = []  # that the log does not have yet
         all_requests = 0
         #: Connections with something to send, or a reason not to be read from; with each the reads answered at once,
@@ -127,6 +127,7 @@ class Pipeline:
                 pending = connection.pending
                 writes = connection.writes
                 position = requests = answered = made_bytes = 0
+                head_start = None
                 may_stall = False
                 turn_began = 0.0  # when the first request was served that can take long
                 end = len(data)
@@ -135,24 +136,15 @@ class Pipeline:
                     frame_end = position + 4 + length
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
                         break
-                    if op in gated and gate is not None and gate.keeps(connection, op):
-                        gate.hold(connection, data[position:])
-                        position = end
-                        if connection.live is not None:
-                            connection.live.heard_ms = heard_ms  # heard, although it is not served yet
-                        break
-                    if pending and op in WAITS_ALONE:
-                        connection.waits_for_writes = True
-                        break
-                    requests += 1
                     if op in writes and takes_writes:
+                        requests += 1
                         if pending is None:
                             pending = connection.pending = deque()
+                        if head_start is None:
+                            head_start = start_head(now_ms, connection.session_id, connection.attach)
                         connection.sequence = sequence = connection.sequence + 1
                         identities = connection.identities_record
-                        head = pack_head(
-                            now_ms, connection.session_id, connection.attach, sequence, op, len(identities)
-                        )
+                        head = pack_head(head_start, sequence, op, len(identities))
                         commands.append(head + identities + data[position + 12 : frame_end])
                         pending.append((xid, None, started))
                         position = frame_end
@@ -170,6 +162,16 @@ class Pipeline:
                             may_stall = True
                             break
                         continue
+                    if op in gated and gate is not None and gate.keeps(connection, op):
+                        gate.hold(connection, data[position:])
+                        position = end
+                        if connection.live is not None:
+                            connection.live.heard_ms = heard_ms  # heard, although it is not served yet
+                        break
+                    if pending and op in WAITS_ALONE:
+                        connection.waits_for_writes = True
+                        break
+                    requests += 1
                     if op in NODE_READS and not pending and length > PATH_READ_BYTES:
                         # getData and exists of a node that anyone may read: a look into the dictionary and a join.
                         path = data[position + 16 : frame_end - 1]

@@ -19,7 +19,7 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import count, repeat
+from itertools import count
 from struct import Struct
 from typing import NamedTuple
 
@@ -114,7 +114,8 @@ def sequence_of(name: str) -> int | None:
 def encode_payload(first_index: int, hard_state: HardState, commands: Sequence[bytes]) -> bytes:
     """The part of a record that does not depend on its segment; the commands are entries of the hard state's term."""
     number = len(commands)
-    columns = _columns(number).pack(*repeat(hard_state.term, number), *repeat(COMMAND, number), *map(len, commands))
+    terms, kinds = hard_state.term.to_bytes(8) * number, bytes([COMMAND]) * number
+    columns = terms + kinds + Struct(f">{number}I").pack(*map(len, commands))
     return _payload(first_index, hard_state, columns, commands)
 
 
@@ -126,10 +127,11 @@ def encode_entries(first_index: int, hard_state: HardState, entries: Sequence[En
 
 
 def _payload(first_index: int, hard_state: HardState, columns: bytes, data: Sequence[bytes]) -> bytes:
-    body_bytes = _COUNT.size + len(columns) + sum(map(len, data))
+    joined = b"".join(data)
+    body_bytes = _COUNT.size + len(columns) + len(joined)
     body = _BODY.pack(body_bytes, first_index, *hard_state)
     padding = bytes(-(RECORD_BYTES + body_bytes) % ALIGNMENT_BYTES)
-    return b"".join((body, _COUNT.pack(len(data)), columns, *data, padding))
+    return b"".join((body, _COUNT.pack(len(data)), columns, joined, padding))
 
 
 def _columns(number: int) -> Struct:
