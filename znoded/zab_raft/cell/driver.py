@@ -300,8 +300,9 @@ class CellDriver:
     def _apply(self, node: Node, entries: Sequence[Entry]) -> None:
         """Apply commands in runs: an entry that is none ends one."""
         first, run = entries[0].index, []
+        command = EntryKind.COMMAND
         for entry in entries:
-            if entry.kind is EntryKind.COMMAND:
+            if entry.kind is command:
                 run.append(entry.data)
                 continue
             self._apply_commands(node, first, run)

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from itertools import islice
-from typing import NamedTuple
 
 #: The leader has about so much that is not applied yet. The way there holds more, or all that waited for a leader would
 #: break the connection as soon as there is one, again and again.
 GIVEN_BYTES_LIMIT = 16 << 20
 
 
-class ChangeRequest(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class ChangeRequest:
     """A change of the members that a client asked for. What comes to be applied is what a leader made of it."""
 
     command: bytes
+
+    def __len__(self) -> int:
+        """Its size in bytes, as of a command."""
+        return len(self.command)
 
 
 #: A command of the state machine, or a change of the members.
@@ -44,12 +49,11 @@ class OwnProposals:
         """The leader has all of them."""
         return not self._to_give
 
-    def add(self, proposals: Iterable[Proposal]) -> None:
+    def add(self, proposals: Sequence[Proposal]) -> None:
         """More was proposed."""
-        for proposal in proposals:
-            self._proposals.append(proposal)
-            self._to_give += 1
-            self.size_bytes += _size_bytes(proposal)
+        self._proposals += proposals
+        self._to_give += len(proposals)
+        self.size_bytes += sum(map(len, proposals))
 
     def add_given(self, commands: Sequence[bytes]) -> None:
         """More was proposed, and the leader has it, as it has all before it."""
@@ -64,7 +68,7 @@ class OwnProposals:
         if self._given_bytes < GIVEN_BYTES_LIMIT:
             for proposal in reversed(list(islice(reversed(self._proposals), self._to_give))):
                 taken.append(proposal)
-                self._given_bytes += _size_bytes(proposal)
+                self._given_bytes += len(proposal)
                 if self._given_bytes >= GIVEN_BYTES_LIMIT:
                     break
             self._to_give -= len(taken)
@@ -82,8 +86,8 @@ class OwnProposals:
             return
         head = proposals[0]
         for command in commands:
-            if command == head or (head.__class__ is ChangeRequest and self._original(command) == head[0]):
-                size_bytes = _size_bytes(proposals.popleft())
+            if command == head or (type(head) is ChangeRequest and self._original(command) == head.command):
+                size_bytes = len(proposals.popleft())
                 self.size_bytes -= size_bytes
                 if self._to_give > len(proposals):
                     self._to_give -= 1  # an earlier leader had it
@@ -92,7 +96,3 @@ class OwnProposals:
                 if not proposals:
                     break
                 head = proposals[0]
-
-
-def _size_bytes(proposal: Proposal) -> int:
-    return len(proposal if isinstance(proposal, bytes) else proposal.command)

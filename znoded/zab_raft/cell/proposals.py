@@ -140,7 +140,7 @@ def _first_commands(proposals: deque[Proposal]) -> list[bytes]:
     commands: list[bytes] = []
     size_bytes = 0
     for proposal in proposals:
-        if isinstance(proposal, ChangeRequest) or size_bytes >= BATCH_BYTES_LIMIT:
+        if not isinstance(proposal, bytes) or size_bytes >= BATCH_BYTES_LIMIT:
             break
         commands.append(proposal)
         size_bytes += len(proposal)

@@ -21,6 +21,7 @@ from znoded.zab_raft.core.messages import (
     ReadRequest,
     ReadResponse,
     TimeoutNow,
+    entries_of,
     size_bytes,
 )
 from znoded.zab_raft.core.progress import Mode, Progress
@@ -247,8 +248,7 @@ class Leadership:
 
     def _append(self, kind: EntryKind, data: Sequence[bytes]) -> int:
         first = self._log.last_index + 1
-        term = self._raft.term
-        entries = [Entry(index, term, kind, item) for index, item in enumerate(data, first)]
+        entries = entries_of(first, self._raft.term, kind, data)
         self._log.append(entries)
         self._tail.add(entries[-1].index, sum(map(len, data)))
         return first

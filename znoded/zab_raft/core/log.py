@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
-from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, EntryKind, Snapshot
+from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, Snapshot, changes_among
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.core.unstable import Unstable
 
@@ -145,14 +145,14 @@ class RaftLog:
             raise InvariantBroken(f"applied up to {index}: {self.applied} were, {self.handed_out} were handed out")
         self.applied = index
 
-    def changes(self, first_index: int, end_index: int) -> Iterator[Entry]:
+    def changes(self, first_index: int, end_index: int) -> list[Entry]:
         """The changes of the configuration among these entries."""
         entries = self.slice(first_index, end_index, 1 << 62) if first_index < end_index else []
-        return (entry for entry in entries if entry.kind is EntryKind.CONFIGURATION)
+        return changes_among(entries)
 
     def check_changes(self) -> None:
         """Raise unless at most one change of the configuration is not committed: each is proposed behind the last."""
-        changes = list(self.changes(max(self.committed + 1, self.first_index), self.last_index + 1))
+        changes = self.changes(max(self.committed + 1, self.first_index), self.last_index + 1)
         if len(changes) > 1:
             raise InvariantBroken(f"changes at {[entry.index for entry in changes]}, and none is committed")
 

@@ -189,6 +189,18 @@ Message = (
 )
 
 
+def entries_of(first_index: int, term: int, kind: EntryKind, data: Iterable[bytes]) -> list[Entry]:
+    """Entries in a row. Every write becomes one, and the constructor of a named tuple would take twice as long."""
+    new = tuple.__new__
+    return [new(Entry, (index, term, kind, item)) for index, item in enumerate(data, first_index)]
+
+
+def changes_among(entries: Iterable[Entry]) -> list[Entry]:
+    """Those that change the configuration."""
+    kind = EntryKind.CONFIGURATION  # to look it up takes longer than all else that is done for an entry
+    return [entry for entry in entries if entry.kind is kind]
+
+
 def size_bytes(entries: Iterable[Entry]) -> int:
     """What the entries count for against a limit."""
     return sum([len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries])

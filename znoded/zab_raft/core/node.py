@@ -26,7 +26,15 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import CoreFailure, InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.leadership import UNCOUNTED, Leadership
-from znoded.zab_raft.core.messages import Entry, EntryKind, HardState, Message, Snapshot, VoteRequest, size_bytes
+from znoded.zab_raft.core.messages import (
+    Entry,
+    HardState,
+    Message,
+    Snapshot,
+    VoteRequest,
+    changes_among,
+    size_bytes,
+)
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.core.raft import Raft, Role
@@ -331,7 +339,7 @@ class Node:
         committed = self.raft.log.take_committed(room_bytes)
         if committed:
             self._applying.add(committed[-1].index, size_bytes(committed))
-            self._changes += [entry for entry in committed if entry.kind is EntryKind.CONFIGURATION]
+            self._changes += changes_among(committed)
         return committed
 
     def _take_reads(self) -> list[int]:

@@ -19,7 +19,6 @@ from znoded.zab_raft.core.messages import (
     AppendRequest,
     AppendResponse,
     Entry,
-    EntryKind,
     HardState,
     Heartbeat,
     HeartbeatResponse,
@@ -31,6 +30,7 @@ from znoded.zab_raft.core.messages import (
     TimeoutNow,
     VoteRequest,
     VoteResponse,
+    changes_among,
 )
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.core.quorum import VoteResult
@@ -367,7 +367,7 @@ class Raft:
         if last_index is None:
             self._reject(request)
             return
-        if any(entry.kind is EntryKind.CONFIGURATION for entry in request.entries):
+        if changes_among(request.entries):
             self.log.check_changes()
         self._answer_append(request, last_index)
 
