@@ -29,7 +29,9 @@ if TYPE_CHECKING:
 
 log = Logger()
 
-SWITCH_INTERVAL_S = 0.0005
+#: So long, at most, a thread waits for a reactor that is busy. The disk rests meanwhile: the log's thread gets a batch
+#: just before the last one is applied. With less, the reactor and a large checkpoint lose more by taking turns.
+SWITCH_INTERVAL_S = 0.0001
 
 
 class Options(usage.Options):
@@ -91,7 +93,6 @@ def makeService(options: Options) -> MultiService:
 
     # Twisted's timers follow the wall clock: they would stand still when it is set back, all fire when it is set on.
     reactor.seconds = time.monotonic  # type: ignore[method-assign]
-    # A thread that comes back from a disk waits this long, at most, for a reactor that is busy.
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)

@@ -104,7 +104,8 @@ class LogThread:
             self._may_sleep = self._under_way > 0
             if not self._durable:  # looked at once more: the thread may have been done just before
                 return
-        while self._durable:
+        # Not what becomes durable meanwhile: the sockets are read first, so that the disk has its next batch.
+        for _ in range(len(self._durable)):
             self._under_way -= 1
             self._on_synced(self._durable.popleft())
         if self._under_way:
@@ -151,7 +152,7 @@ class LogThread:
         self._durable.append(batch)
         if self._may_sleep:
             self._may_sleep = False
-            self._call_in_reactor(self._look)
+            self._call_in_reactor(self._look_again)
         if not self._log.has_spare:
             self._prepare()
 
