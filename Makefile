@@ -63,8 +63,10 @@ news: $(VENV)/installed-lint ## what the next release will say
 $(BIN)/python:
 	$(PYTHON) -m venv $(VENV)
 
+# pip compiles what it installs, but not what it leaves editable: where Python writes no bytecode, each start would.
 $(VENV)/installed: $(BIN)/python setup.cfg pyproject.toml
 	$(BIN)/pip install --quiet --editable .
+	$(BIN)/python -m compileall -q znoded
 	touch $@
 
 $(VENV)/installed-test: $(VENV)/installed

@@ -127,12 +127,13 @@ def _find_children_and_owners(tree: Tree) -> None:
     """Both follow from the znodes. This loop sees every one of them, and a start waits for it."""
     children: dict[bytes, dict[bytes, None]] = {}
     tree.kept = {}
+    last_parent = None
     for path, node in tree.nodes.items():
-        parent = path[: path.rfind(b"/")] or b"/"
-        try:
-            children[parent][path] = None
-        except KeyError:
-            children[parent] = {path: None}
+        parent = path.rpartition(b"/")[0]
+        if parent != last_parent:  # a table is sorted, so that siblings mostly follow each other
+            last_parent = parent
+            siblings = children.setdefault(parent or b"/", {})
+        siblings[path] = None
         if node[OWNER_SLICE] != NO_OWNER_BYTES:
             owner = owner_of(node)
             session = tree.sessions.get(owner)
