@@ -63,7 +63,7 @@ news: $(VENV)/installed-lint ## what the next release will say
 $(BIN)/python:
 	$(PYTHON) -m venv $(VENV)
 
-# pip compiles what it installs, but not what it leaves editable: where Python writes no bytecode, each start would.
+# pip does not compile an editable install; where Python writes no bytecode, each start would compile it again.
 $(VENV)/installed: $(BIN)/python setup.cfg pyproject.toml
 	$(BIN)/pip install --quiet --editable .
 	$(BIN)/python -m compileall -q znoded

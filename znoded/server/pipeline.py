@@ -27,7 +27,7 @@ from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.sasl import SaslFailure
 from znoded.server.turns import TURN_S
 from znoded.tree.acl import size_bytes
-from znoded.tree.commands import HEAD, HEAD_START, STARTED_HEAD
+from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
 from znoded.tree.znode import STAT_BYTES
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ class Pipeline:
         unpack = REQUEST.unpack_from
         unpack_int = INT.unpack_from
         pack = REPLY.pack
-        start_head, pack_head = HEAD_START.pack, STARTED_HEAD.pack
+        pack_prefix, pack_head = HEAD_PREFIX.pack, HEAD_FROM_PREFIX.pack
         commands: list[bytes] = []  # that the log does not have yet
         all_requests = 0
         #: Connections with something to send, or a reason not to be read from; with each the reads answered at once,
@@ -127,7 +127,7 @@ class Pipeline:
                 pending = connection.pending
                 writes = connection.writes
                 position = requests = answered = made_bytes = 0
-                head_start = None
+                head_prefix = None
                 may_stall = False
                 turn_began = 0.0  # when the first request was served that can take long
                 end = len(data)
@@ -140,11 +140,11 @@ class Pipeline:
                         requests += 1
                         if pending is None:
                             pending = connection.pending = deque()
-                        if head_start is None:
-                            head_start = start_head(now_ms, connection.session_id, connection.attach)
+                        if head_prefix is None:
+                            head_prefix = pack_prefix(now_ms, connection.session_id, connection.attach)
                         connection.sequence = sequence = connection.sequence + 1
                         identities = connection.identities_record
-                        head = pack_head(head_start, sequence, op, len(identities))
+                        head = pack_head(head_prefix, sequence, op, len(identities))
                         commands.append(head + identities + data[position + 12 : frame_end])
                         pending.append((xid, None, started))
                         position = frame_end

@@ -34,7 +34,7 @@ def apply_batch(tree: Tree, first_zxid: int, commands: Iterable[bytes]) -> Itera
     dirty_nodes, dirty_sessions, record = tree.dirty.nodes, tree.dirty.sessions, tree.history.add
     unpack_head, unpack_length, unpack_int = HEAD.unpack_from, _LENGTH.unpack_from, INT.unpack_from
     unpack_kept, pack_stat = KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
-    known_id = None  # that of `session`: the commands of one session mostly come together
+    cached_session_id = None  # that of `session`: the commands of one session mostly come together
     for zxid, command in enumerate(commands, first_zxid):
         stat = None
         try:
@@ -47,9 +47,9 @@ def apply_batch(tree: Tree, first_zxid: int, commands: Iterable[bytes]) -> Itera
                 version_at = data_at + 4 + data_bytes
                 (wanted_version,) = unpack_int(command, version_at)
                 path = command[path_at:data_at]
-                if session_id != known_id:
+                if session_id != cached_session_id:
                     session = sessions[session_id]
-                    known_id = session_id
+                    cached_session_id = session_id
                     dirty_sessions.add(session_id)
                 before, acl = nodes[path], acls.get(path)
                 if acl is not None:
@@ -61,14 +61,14 @@ def apply_batch(tree: Tree, first_zxid: int, commands: Iterable[bytes]) -> Itera
                     attach == session.attach
                     and sequence == session.sequence + 1
                     and (wanted_version == -1 or wanted_version == version)
-                    and version >= 0
+                    and version >= 0  # what follows a negative one is for `next_version` to say
                     and (path < quota.ROOT_SLASH or path >= quota.BEHIND_ROOT)
                 ):
                     stat = pack_stat(czxid, zxid, ctime, time_ms, version + 1, middle, data_bytes, tail)
         except (struct.error, OverflowError, KeyError, Refused, JuteError):
-            pass  # malformed, null, of nobody, of nothing, forbidden, or a version that wraps
+            pass  # malformed, a null field, no such session or znode, refused by ACL or quota, a version that wraps
         if stat is None:
-            known_id = None  # this may end it
+            cached_session_id = None  # this command may end the session
             yield tree.apply(zxid, command)
             continue
         tree.zxid = zxid

@@ -26,9 +26,9 @@ from znoded.tree.acl import Identity
 #: Time in ms since the epoch, session id, attach, sequence, op, length of the identities in bytes.
 HEAD = struct.Struct(">qqqqii")
 HEAD_BYTES = HEAD.size
-#: The same in two steps, for commands that come together: time, session id and attach; then those and the rest.
-HEAD_START = struct.Struct(">qqq")
-STARTED_HEAD = struct.Struct(f">{HEAD_START.size}sqii")
+#: `HEAD` in two steps: time, session id and attach are packed once for the commands that come together.
+HEAD_PREFIX = struct.Struct(">qqq")
+HEAD_FROM_PREFIX = struct.Struct(f">{HEAD_PREFIX.size}sqii")
 
 #: The op that begins a leader's term; no number of ZooKeeper's.
 NEW_TERM = -20

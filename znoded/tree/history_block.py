@@ -50,7 +50,7 @@ CREATED, DELETED, DATA_CHANGED, ACL_CHANGED = map(int, ChangeKind)
 _HEAD = struct.Struct(">III")
 _END_BYTES = 32
 #: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
-_REPEATED_PART = 4
+_CHANGES_PER_REPEAT = 4
 
 
 def kept_acl(acl: Acls | None) -> Acls | None:
@@ -93,20 +93,20 @@ class Block:
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", b"") if acls.count(None) == count else _pack_acls(acls)
-        nodes = self._befores + self._kept_afters(has_quotas=ROOT_SLASH in paths)
+        nodes = self._befores + self._kept_afters(changes_quotas=ROOT_SLASH in paths)
         longs = struct.Struct(f">{count}q").pack
         columns = longs(*self.revisions), longs(*self._times), struct.Struct(f">{2 * count}I").pack(*map(len, nodes))
         head = _HEAD.pack(count, len(paths), len(acl_list))
         parent_ends = filter(None, self._parent_ends)
         return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes])
 
-    def _kept_afters(self, has_quotas: bool) -> tuple[bytes, ...]:
+    def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
         """The znodes after the changes. Those that a later change has are left out, if they are many.
 
-        Not with quotas: their usage changes with no record of it, so that the next change does not tell what one made.
+        Not if a quota's is among them: its usage changes with no record, so that a later change does not have it.
         """
         count = len(self.paths)
-        if has_quotas or len(self._distinct_paths) > count - count // _REPEATED_PART:
+        if changes_quotas or len(self._distinct_paths) > count - count // _CHANGES_PER_REPEAT:
             return self._afters
         afters = [b""] * count
         for place in dict(zip(self.paths, range(count), strict=True)).values():

@@ -198,7 +198,7 @@ def _ends(count: int) -> struct.Struct:
 def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
     """The pages of a directory, made of what `mark` noted of all blocks."""
     paths = sorted(marks)
-    pieces = paths * 2
+    pieces = [b""] * (2 * len(paths))
     pieces[::2], pieces[1::2] = paths, map(marks.__getitem__, paths)
     pieces_each = 2 * max(1, PAGE_BYTES * len(paths) // len(SEPARATOR.join(pieces)))
     return [SEPARATOR.join(pieces[start : start + pieces_each]) for start in range(0, len(pieces), pieces_each)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-#: As numbers: `in` tries bytes as a number first, and the error that it makes and drops takes most of its time.
+#: Ints, not bytes: `b"/" in path` first tries its operand as an int, and that dropped error takes most of its time.
 NUL, _SLASH = b"\0/"
 
 # No possessive group is in these: that of Python 3.11 before 3.11.5 takes what it should not (its issue 106052).

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 ROOT = b"/zookeeper/quota"
 #: Paths that begin with this can be limits or stats.
 ROOT_SLASH = b"/zookeeper/quota/"
-#: They sort from there up to here. Every write asks, and to compare takes a fifth of the time of `startswith`.
+#: The first path that sorts behind them ("0" follows "/"): to compare takes a third of the time of `startswith`.
 BEHIND_ROOT = b"/zookeeper/quota0"
 _LIMITS = b"/zookeeper_limits"
 _STATS = b"/zookeeper_stats"

@@ -51,7 +51,7 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 _INTERNED_ACLS = 4096
 #: Larger ACLs are rare, and a table full of them would take gigabytes.
 _INTERNED_ACL_BYTES = 1024
-# Looked up once: every command comes by.
+# Looked up once: every command comes by that takes no fast path.
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
 

@@ -152,7 +152,7 @@ class LogThread:
         self._durable.append(batch)
         if self._may_sleep:
             self._may_sleep = False
-            self._call_in_reactor(self._look_again)
+            self._call_in_reactor(self._look_again)  # as a timer, or two looks would come before the sockets
         if not self._log.has_spare:
             self._prepare()
 

@@ -359,7 +359,7 @@ def test_the_rate_is_kept(loop: Loop, member: Make, tmp_path: Path) -> None:
     loop.run_until(lambda: leader.handler.events.count(("progressed", 2)) == 2)
     loop.settle()
     assert (
-        leader.peers._streams[2]._sent == 1
+        leader.peers._streams[2]._sent_chunks == 1
     )  # the second chunk has to wait for as many seconds as the first has bytes
     checkpoint.close()
 

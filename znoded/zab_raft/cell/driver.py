@@ -300,9 +300,9 @@ class CellDriver:
     def _apply(self, node: Node, entries: Sequence[Entry]) -> None:
         """Apply commands in runs: an entry that is none ends one."""
         first, run = entries[0].index, []
-        command = EntryKind.COMMAND
+        command_kind = EntryKind.COMMAND  # looked up once: every write comes by
         for entry in entries:
-            if entry.kind is command:
+            if entry.kind is command_kind:
                 run.append(entry.data)
                 continue
             self._apply_commands(node, first, run)

@@ -26,6 +26,7 @@ from znoded.zab_raft.peers.snapshot_wire import (
 )
 
 ANSWERS_BYTES_LIMIT = 1 << 20
+#: Has to hold the sender's `WINDOW_BYTES` and one more chunk of `CHUNK_BYTES_LIMIT`.
 WAITING_BYTES_LIMIT = 64 << 20
 
 log = Logger()

@@ -142,8 +142,8 @@ class SnapshotStream:
         self._seek: tuple[bytes, bytes] | None = None
         self._reading = False
         self._read_all = False
-        self._sent = 0
-        self._unstored: deque[int] = deque()  # the sizes of the last ones of those
+        self._sent_chunks = 0
+        self._unstored_sizes_bytes: deque[int] = deque()  # of the chunks sent and not stored yet, oldest first
         self._next_send_s = 0.0
         self._over = False
         self._deadline = reactor.callLater(GIVE_UP_S, self._give_up)
@@ -181,8 +181,8 @@ class SnapshotStream:
         part = part_of(payload)
         if part is Part.POSITION:
             self._seek, self._read_all = decode_position(payload), False
-            self._sent = 0
-            self._unstored.clear()
+            self._sent_chunks = 0
+            self._unstored_sizes_bytes.clear()
             if self._seek != self._position:  # a member that can store nothing gives the same one each time
                 self._position = self._seek
                 self._progressed()
@@ -190,9 +190,9 @@ class SnapshotStream:
                 self._events.snapshot_progressed(self._message.to)
                 self._pump()
         elif part is Part.STORED:
-            count = max(0, self._sent - decode_stored(payload))
-            while len(self._unstored) > count:
-                self._unstored.popleft()
+            unstored_chunks = max(0, self._sent_chunks - decode_stored(payload))
+            while len(self._unstored_sizes_bytes) > unstored_chunks:
+                self._unstored_sizes_bytes.popleft()
             self._progressed()
         elif part is Part.DONE:
             self._finish(True)
@@ -212,7 +212,7 @@ class SnapshotStream:
         """Read the next chunk, if the member takes it already and the rate allows it."""
         if self._connection is None or self._over or self._reading or self._read_all:
             return
-        if len(self._unstored) >= WINDOW_CHUNKS or sum(self._unstored) >= WINDOW_BYTES:
+        if len(self._unstored_sizes_bytes) >= WINDOW_CHUNKS or sum(self._unstored_sizes_bytes) >= WINDOW_BYTES:
             return
         if self._pause is not None and self._pause.active():
             return
@@ -243,8 +243,8 @@ class SnapshotStream:
             self._read_all = True
             self._connection.send(encode_part(Part.END))
         else:
-            self._sent += 1
-            self._unstored.append(len(chunk))
+            self._sent_chunks += 1
+            self._unstored_sizes_bytes.append(len(chunk))
             self._connection.send(chunk)
             if self._bytes_per_second:
                 now_s = self._reactor.seconds()
