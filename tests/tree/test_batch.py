@@ -13,7 +13,7 @@ from tests.tree.world import EPHEMERAL, Client, World, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import SetDataRequest
-from znoded.tree.commands import encode_command, encode_identities
+from znoded.tree.commands import HEAD, HEAD_BYTES, encode_command, encode_identities
 from znoded.tree.options import TreeOptions
 from znoded.tree.tables import SESSIONS
 from znoded.tree.tree import Tree
@@ -30,7 +30,8 @@ requests = st.builds(
     st.sampled_from((-1, -1, -1, 0, 1)),
 )
 #: Most commands are in order; others end their session, are out of their turn, or have bytes cut off or changed.
-flaws = st.sampled_from(("",) * 12 + ("close", "attach", "repeated", "cut", "byte"))
+FLAWS = ("close", "attach", "repeated", "early", "stranger", "backwards", "identities", "cut", "byte")
+flaws = st.sampled_from(("",) * 20 + FLAWS)
 steps = st.lists(st.tuples(st.integers(0, 1), requests, flaws, st.integers(0, 120)), min_size=5, max_size=30)
 
 
@@ -52,10 +53,14 @@ def furnished(has_quota: bool) -> tuple[Tree, list[Client]]:
 def next_command(tree: Tree, client: Client, request: SetDataRequest, flaw: str = "", place: int = 0) -> bytes:
     session = tree.sessions.get(client.id)
     client.sequence = session.sequence if session else client.sequence
-    head = tree.zxid, client.id, client.attach - (flaw == "attach"), client.sequence + (flaw != "repeated")
+    sequence = client.sequence + {"repeated": 0, "early": 2}.get(flaw, 1)
+    head = tree.zxid, client.id + (flaw == "stranger"), client.attach - (flaw == "attach"), sequence
     op = Op.CLOSE_SESSION if flaw == "close" else Op.SET_DATA
     client.sequence += 1
-    command = encode_command(*head, op, encode_identities(client.identities), request.encode())
+    record = request.encode()
+    if flaw == "backwards":  # a length of the identities that leads to the record, counted from the end
+        return HEAD.pack(*head, op, -HEAD_BYTES - len(record)) + record
+    command = encode_command(*head, op, b"?" if flaw == "identities" else encode_identities(client.identities), record)
     if flaw == "byte":
         return command[:place] + b"\xff" + command[place + 1 :]
     return command[:place] if flaw == "cut" else command
@@ -66,9 +71,7 @@ def state_of(tree: Tree) -> tuple[Any, ...]:
     return tree.zxid, tree.time_ms, tree.dirty_bytes, dict(tree.nodes), dict(tree.quotas), list(tree.events), sequences
 
 
-@settings(max_examples=400)
-@given(st.booleans(), steps)
-def test_results_state_events_and_history_are_those_of_apply(has_quota: bool, steps: list[Any]) -> None:
+def compare(has_quota: bool, steps: list[Any]) -> None:
     (plain, clients), (fast, _) = furnished(has_quota), furnished(has_quota)
     commands, expected = [], []
     for number, *asked in steps:
@@ -79,6 +82,24 @@ def test_results_state_events_and_history_are_those_of_apply(has_quota: bool, st
     fast_changes, plain_changes = fast.take_changes(), plain.take_changes()
     assert fast_changes.pop(SESSIONS).items() >= plain_changes.pop(SESSIONS).items()  # one too many does no harm
     assert fast_changes == plain_changes
+
+
+@settings(max_examples=400)
+@given(st.booleans(), steps)
+def test_results_state_events_and_history_are_those_of_apply(has_quota: bool, steps: list[Any]) -> None:
+    compare(has_quota, steps)
+
+
+@pytest.mark.parametrize("flaw", FLAWS)
+@pytest.mark.parametrize("path", [b"/a", b"/own"])
+def test_each_flaw_between_good_commands_ends_as_with_apply(path: bytes, flaw: str) -> None:
+    compare(False, [(0, SetDataRequest(path, b"x", -1), each, HEAD_BYTES) for each in ("", flaw, "")])
+
+
+@pytest.mark.parametrize("path", PATHS)
+def test_each_kind_of_znode_ends_as_with_apply(path: bytes) -> None:
+    writes = [(b"x", -1), (b"xy", -1), (b"x", 0), (None, -1), (hard(data_bytes=100), -1)]
+    compare(True, [(number, SetDataRequest(path, *write)) for number in (0, 1) for write in writes])
 
 
 def test_a_session_that_ended_within_the_batch_writes_no_more() -> None:
