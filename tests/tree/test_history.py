@@ -31,7 +31,18 @@ from znoded.tree.acl import SUPER
 from znoded.tree.history import CHANGES_BYTES
 from znoded.tree.history_block import ACL_BYTES_MOST, NOBODY, ChangeKind
 from znoded.tree.history_log import BLOCK_BYTES, BLOCK_CHANGES, MEMORY_BYTES
-from znoded.tree.history_segment import decode_segment, first_revision
+from znoded.tree.history_segment import (
+    ABSENT,
+    OF_CHILDREN,
+    Segment,
+    Touch,
+    decode_segment,
+    first_revision,
+    make_directory,
+    mark,
+    tops_of,
+    with_checksum,
+)
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of, parsed_stat
 
@@ -520,3 +531,14 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
         client.set(b"/a", b"x" * MIB)
     assert house.tree.history.oldest > 0
     assert house.tree.history.size_bytes <= MEMORY_BYTES
+
+
+def test_a_directory_tells_a_range_of_paths_to_its_end() -> None:
+    marks: dict[bytes, bytes] = {}
+    mark(marks, [b"/c", b"/b"], 0, ABSENT)
+    mark(marks, [b"/b", b"/a"], 1, OF_CHILDREN)
+    [page] = make_directory(marks)
+    stored = with_checksum(page)
+    segment = Segment([b"first", b"second"], [], 0, 0, 0, tops_of([page]), [len(stored)])
+    touches = segment.touches(b"/b", b"/c", lambda table, key, part: stored[part])
+    assert list(touches) == [Touch(b"/b", b"first", ABSENT), Touch(b"/b", b"second", OF_CHILDREN)]
