@@ -99,7 +99,7 @@ def _chosen(alternatives: list[Schema], value: Any, at: str) -> Schema:
 def _check_text(schema: Schema, value: str, at: str) -> None:
     _check_length(schema, len(value), "Length", at)
     if "pattern" in schema and not _pattern(schema["pattern"]).search(value):
-        raise _wrong(at, value, f"a text that matches {schema['pattern']}")
+        raise _wrong(at, value, schema.get("contentEncoding", f"a text that matches {schema['pattern']}"))
     try:
         value.encode()
     except UnicodeEncodeError:
