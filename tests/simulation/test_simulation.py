@@ -18,7 +18,7 @@ FAILED_ONCE = [int(line) for line in (Path(__file__).parent / "failed_seeds.txt"
 
 
 @pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
-def test_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
+def test_x4_x6_x7_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
     run(seed)
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+from itertools import pairwise
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from twisted.logger import capturedLogs
@@ -266,3 +268,17 @@ def test_a_start_waits_for_the_disk_as_often_for_a_large_segment(tmp_path: Path,
     Log(str(tmp_path), segment_bytes, files).begin(1, HardState(1, 1, 0), 1, 0, ())
     assert files.syncs == 2
     assert (tmp_path / "0000000000000001.log").stat().st_blocks * 512 >= segment_bytes
+
+
+def test_d17_b25_the_directory_is_synced_when_a_segment_comes_or_goes(tmp_path: Path) -> None:
+    files = Mock(wraps=Files())
+    log = Log(str(tmp_path), SEGMENT_BYTES, files)
+    log.begin(1, HardState(1, 1, 0), 1, 0, ())
+    fill(log, 1, 20)
+    log.forget(20)
+    append(log, 21, b"last")
+    log.close()
+    names = {"rename", "remove", "sync_directory", "write_synced"}
+    calls = [name for name, _, _ in files.mock_calls if name in names]
+    assert set(calls) == names
+    assert {before for before, call in pairwise(calls) if call == "write_synced"} == {"sync_directory", "write_synced"}

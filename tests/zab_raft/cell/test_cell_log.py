@@ -68,7 +68,7 @@ def test_entries_of_all_kinds_and_terms_come_back(tmp_path: Path) -> None:
     assert (recovery.last_index, recovery.last_term) == (3, 3)
 
 
-def test_hard_state_alone_is_a_record(tmp_path: Path) -> None:
+def test_d3_hard_state_alone_is_a_record(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1), term=1))
     write(log, ready((), term=5, vote=3, log_end=2))

@@ -171,7 +171,7 @@ def test_d12_torn_record_is_left_out(quick_path: Path) -> None:
     cell.check()
 
 
-def test_d13_damage_in_the_middle_of_the_log_is_refused(quick_path: Path) -> None:
+def test_d3_d13_damage_in_the_middle_of_the_log_is_refused(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1, 5)
     cell.write(1, 5)
@@ -308,7 +308,7 @@ def test_d18_directories_of_lone_members_and_of_cells_are_not_mixed_up(quick_pat
     assert "belongs to a member that is alone" in str(cell[3].errors[0])
 
 
-def test_d18_directory_that_lost_its_log_is_refused(quick_path: Path) -> None:
+def test_d3_d18_directory_that_lost_its_log_is_refused(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell[2].cut_power()
     for segment in (cell[2].directory / "log").glob("*.log"):

@@ -449,3 +449,17 @@ def test_five_replace_three_one_by_one_under_load() -> None:
         catch_up(cell, 1)
     assert cell[6].configuration.voters == {1, 5, 6}
     assert cell[6].applied_index == cell[1].applied_index
+
+
+def test_m15_a_change_that_is_cut_from_a_followers_log_was_never_in_force() -> None:
+    cell = Cell([1, 2, 3, 4, 5])
+    before = cell.elect(1).configuration
+    change(cell, 1, joint(remove(5)))
+    cell.deliver(lambda message: message.to == 2)
+    cell.take()
+    index, term, _ = cell.members[2].log()[-1]
+    assert (index, cell[2].configuration) == (cell[1].last_index, before)
+
+    cell.elect(3)
+    assert cell.members[2].log()[-1] == (index, term + 1, b"")
+    assert (cell[2].applied_index, cell[2].configuration) == (index, before)
