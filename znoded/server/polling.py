@@ -66,15 +66,17 @@ class SocketPoller:
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
         """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once."""
-        accepted: list[PolledServer] = []
-        while len(accepted) < ACCEPT_LIMIT:
+        clients: list[tuple[socket.socket, Any]] = []
+        while len(clients) < ACCEPT_LIMIT:
             try:
-                client, address = port.socket.accept()
+                clients.append(port.socket.accept())
             except BlockingIOError:
                 break
             except OSError:
                 accept_by_twisted()  # which knows what to do when descriptors or memory run out
                 break
+        accepted: list[PolledServer] = []
+        for client, address in clients:  # in a loop of its own, as in `_receive`
             try:
                 accepted.append(PolledServer(self, client, address, port))
             except Exception:
@@ -155,7 +157,7 @@ class PolledServer(Server):
         self.server = port
         self.client = address
         self.hostname = address[0]
-        if client.family == socket.AF_INET6:
+        if ":" in self.hostname:
             self._addressType = IPv6Address
         self.receive: Callable[[int], bytes] = client.recv
         self.connected = 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Set
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
@@ -79,7 +80,15 @@ def attach_member(attach: int) -> int:
 
 def session_password(cell_secret: bytes, session_id: int) -> bytes:
     """The password of a session of this cell: an HMAC of its id under the cell's secret."""
-    return hmac.digest(cell_secret, LONG.pack(session_id), "sha256")[:PASSWORD_BYTES]
+    mac = _keyed(cell_secret).copy()
+    mac.update(LONG.pack(session_id))
+    return mac.digest()[:PASSWORD_BYTES]
+
+
+@lru_cache(maxsize=1)
+def _keyed(cell_secret: bytes) -> hmac.HMAC:
+    """An HMAC to be copied: to set one up takes longer than to use it."""
+    return hmac.new(cell_secret, digestmod="sha256")
 
 
 def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
