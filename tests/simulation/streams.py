@@ -10,11 +10,14 @@ import json
 import random
 import sys
 import tempfile
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
@@ -24,11 +27,15 @@ from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
 from znoded.admin.api.backend import Backend
+from znoded.admin.api.dispatch import Api
 from znoded.admin.api.errors import ApiError
 from znoded.admin.api.feed import Feed
+from znoded.admin.api.items import item_of
 from znoded.admin.api.lines import EVENTS, Form
+from znoded.admin.api.operations import Operations
 from znoded.admin.api.streams import WatchStream
 from znoded.admin.api.unread import Unread
+from znoded.config import Config, HistoryConfig
 from znoded.tree.acl import SUPER
 from znoded.tree.history import Change
 
@@ -36,6 +43,10 @@ WATCHERS = 4
 #: What a stream may end with: its client goes on elsewhere.
 PASSING = {"not_leader", "stopping", "busy", "slow_reader"}
 LOOK_S = 0.1
+#: So small that a run fills many blocks, and that the history of every other seed is compacted again and again.
+BLOCK_CHANGES = 4
+SHORT_HISTORY_BYTES = 2_000
+FUTURE = 1 << 40
 LATENCY_S = 0.002
 
 Told = tuple[int, tuple[tuple[str, str], ...]]
@@ -48,6 +59,7 @@ class StreamMachine(Machine):
 
     def _run(self, process: Process) -> None:
         super()._run(process)
+        self.tree.history.block_changes = BLOCK_CHANGES
         # Without the session in which the API writes: nobody writes by it here.
         backend = Backend(self.member, self.member._reactor)
         backend.waiting.start()
@@ -119,7 +131,43 @@ class Watcher:
                 connection.blocked = True
             elif kind < 0.2:
                 self._unblock(connection)
+            elif kind < 0.4:
+                self._ask(self._read_the_past if kind < 0.35 else self._watch_the_future)
         self.world.at(LOOK_S, self.name, self._look)
+
+    def _ask(self, question: Callable[[Feed], Coroutine[Any, Any, None]]) -> None:
+        """Ask something of any member, beside the stream."""
+        machine = self.chance.choice(list(self.simulation.machines.values()))
+        assert isinstance(machine, StreamMachine)
+        if machine.serves and machine.has_entered and machine.process and (feed := machine.feed):
+            machine.process.run(lambda: Deferred.fromCoroutine(question(feed)).addErrback(self._failed, None))
+
+    async def _read_the_past(self, feed: Feed) -> None:
+        """All that was there at a revision that it was told of; or a refusal, but not as one of the future."""
+        if not self.told:
+            return
+        revision, _ = self.chance.choice(self.told)
+        asked = {"prefix": "/", "revision": revision, "limit": 10_000, "keys_only": False}
+        try:
+            answer = await Operations(feed.backend).range(asked, (SUPER,))
+        except ApiError as error:
+            require(error.code != "future_revision", "W6", f"{self.name} saw {revision}, and it is in the future")
+            self.simulation.reached[f"past {error.code}"] += 1
+            return
+        nodes = self.simulation.reference.steps[revision].state.nodes
+        wanted = [item_of(path, node) for path, node in sorted(nodes.items())]
+        require(answer["items"] == wanted, "W8", f"{self.name} reads another tree than that of {revision}")
+        self.simulation.reached["past read"] += 1
+
+    async def _watch_the_future(self, feed: Feed) -> None:
+        api = Api(Mock(backend=feed.backend, feed=feed))
+        try:
+            await api._watch(Mock(getHeader=lambda _name: None), {"prefix": "/", "after": FUTURE}, (SUPER,))
+            code = "a stream"
+        except ApiError as error:
+            code = error.code
+        require(code in {"future_revision", *PASSING}, "W7", f"{self.name} watches the future, and gets {code}")
+        self.simulation.reached[code] += 1
 
     def _unblock(self, connection: Connection) -> None:
         if connection.blocked:
@@ -151,7 +199,7 @@ class Watcher:
         require(after <= feed.backend.revision, "W6", f"{self.name} saw {after}, and {feed.backend.revision} is newest")
         oldest = feed.backend.history.oldest
         if after < oldest:
-            # A wall clock that was set on, and what was kept for an hour is dropped.
+            # A short history, or a wall clock that was set on.
             self.simulation.reached["compacted"] += 1
             self.gaps.append((after, oldest))
             self.after = after = oldest
@@ -159,7 +207,7 @@ class Watcher:
         connection.stream.open(connection)
         self.simulation.reached["stream"] += 1
 
-    def _failed(self, failure: Failure, connection: Connection) -> None:
+    def _failed(self, failure: Failure, connection: Connection | None) -> None:
         if failure.check(ApiError, CancelledError):
             if self.connection is connection:
                 self.connection = None
@@ -202,6 +250,10 @@ class StreamSimulation(Simulation):
         """Trouble is over."""
         return self._is_calm
 
+    def config_of(self, number: int) -> Config:
+        config = super().config_of(number)
+        return replace(config, history=HistoryConfig(bytes=SHORT_HISTORY_BYTES)) if self.seed % 2 else config
+
     def _machine(self, number: int) -> Machine:
         machine = StreamMachine(self, number)
         machine.rate = self.chance.uniform(1 / self.trouble.skew, 1.0)
@@ -215,6 +267,10 @@ class StreamSimulation(Simulation):
         newest = leader.member.zxid
         self._await("watchers that are told all", lambda: all(watcher.after >= newest for watcher in self.watchers))
         everything: dict[int, Told] = {each[0]: each for each in told_of(all_changes(leader))}
+        # What the leader's history no longer has is known from what was applied.
+        for revision, step in self.reference.steps.items():
+            if events := tuple((EVENTS[kind], path.decode()) for kind, path, _ in step.events if kind in EVENTS):
+                everything.setdefault(revision, (revision, events))
         for watcher in self.watchers:
             for each in watcher.told:
                 same = everything.setdefault(each[0], each)

@@ -1,7 +1,15 @@
 """Watch streams in simulated cells: every change once and in order, at whichever member, whatever happens to it.
 
-As the properties come from etcd's list of watch bugs: no event twice or backwards (W1), none lost (W2), none behind a
-compaction that did not happen (W3), progress in order (W5), no revision of the future (W6).
+The properties come from etcd's watch bugs:
+
+    W1  no event twice (17247), none backwards after a partition (15271)
+    W2  none lost on a starved stream (17529), nor when a compaction meets a delete (18089, 19179)
+    W3  no stream ends for a compaction that did not happen
+    W5  progress in order (15220)
+    W6  a revision that was told stays: over a crash in a compaction (17780), in a checkpoint or when a snapshot takes
+        its place (14685), and in a cell of one (14370)
+    W7  no events for a start in the future (20221)
+    W8  a past revision is read alike at all members, or refused (18667)
 """
 
 from __future__ import annotations
@@ -29,6 +37,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     for seed in range(SEEDS, 2 * SEEDS):
         reached += run(seed).reached
     assert {"stream", "stream broken", "event told", "kill", "power cut", "snapshot", "pause"} <= reached.keys()
+    assert {"past read", "past compacted", "future_revision"} <= reached.keys()
 
 
 def skip_the_history(stream: WatchStream, group: Group) -> None:
