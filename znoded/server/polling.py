@@ -157,7 +157,7 @@ class PolledServer(Server):
         self.server = port
         self.client = address
         self.hostname = address[0]
-        if ":" in self.hostname:
+        if ":" in address[0]:  # an IPv6 host; to ask the socket for its family takes longer
             self._addressType = IPv6Address
         self.receive: Callable[[int], bytes] = client.recv
         self.connected = 1
