@@ -6,6 +6,7 @@ To try many:      python -m tests.simulation --seeds FIRST COUNT [--stop]
 
 from __future__ import annotations
 
+import random
 import tempfile
 from collections import Counter
 from collections.abc import Callable
@@ -46,6 +47,8 @@ SEGMENT_BYTES = 16_384
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 ADMIN = 1
 CALLS_AT_THE_END = 6
+#: The share of runs that end with a frozen host.
+FREEZE_ODDS = 0.25
 
 
 class Sent:
@@ -84,6 +87,8 @@ class Simulation:
         self._place = 0
         self._line_count = 0
         self._lines: dict[Line, int] = {}
+        #: So long nothing that a client sends arrives, not by a new connection either.
+        self._unreachable_until_s = 0.0
         #: By session and attach.
         self._sent: dict[tuple[int, int], Sent] = {}
         self._sent_of_line: dict[Line, Sent] = {}
@@ -140,6 +145,10 @@ class Simulation:
         self._await("ready members", lambda: self._tidy() or probes.all_ready())
         self._await("equal members", self._settles)  # sessions may have ended meanwhile
         self._check_end()
+        # Last, and by a chance of its own, so that the seeds that are kept still come to what they once found.
+        chance = random.Random(f"{self.seed} freeze")
+        if chance.random() < FREEZE_ODDS:
+            self._freeze(lasts_s=chance.uniform(1.5, 4.0), unheard_s=chance.uniform(0.0, 0.8))
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S
@@ -225,6 +234,7 @@ class Simulation:
         self._line_count += 1
         line = Line(self.world, machine.process, machine.member, machine.number, self._line_count, frame, closed)
         line.touched = partial(self._touched, line)
+        line.stalled_until_s = self._unreachable_until_s
         self._lines[line] = self._line_count
         return line
 
@@ -377,10 +387,29 @@ class Simulation:
         if any(machine.process and machine.process.is_paused for machine in self.machines.values()):
             return
         self.reached["suspend"] += 1
+        self._pause_all(self.chance.uniform(0.5, 4.0))
+
+    def _freeze(self, lasts_s: float, unheard_s: float) -> None:
+        """The host stands still with its network: what clients send arrives when TCP tries again, `unheard_s` after it.
+
+        After `_suspend` all of that waits in the sockets, and renews each session before the leader can end it. Here
+        the sessions live on only if the leader does not count its own pause as their silence.
+        """
+        self.reached["freeze"] += 1
+        self.world.note("the host freezes")
+        self._unreachable_until_s = self.world.now_s + lasts_s + unheard_s
+        for line in self._lines:
+            line.stalled_until_s = max(line.stalled_until_s, self._unreachable_until_s)
+        self._pause_all(lasts_s)
+        while self.world.now_s < self._unreachable_until_s:
+            self.world.next()
+        self._await("equal members after the freeze", self._settles)
+
+    def _pause_all(self, lasts_s: float) -> None:
         for machine in self.machines.values():
             if machine.runs:
                 machine.pause()
-        self.world.at(self.chance.uniform(0.5, 4.0), "the host goes on", self._resume_all)
+        self.world.at(lasts_s, "the host goes on", self._resume_all)
 
     def _resume_all(self) -> None:
         for machine in self.machines.values():

@@ -6,11 +6,11 @@ import pytest
 
 from tests.simulation.planted import PLANTED, finds, planted
 
-#: Those that nearly every run meets, so that the test takes no time; and one that a few do.
+#: Those that nearly every run meets, so that the test takes no time; and two that a few do.
 QUICK = [
     "reads-without-the-gate", "acknowledged-before-it-is-durable", "commands-of-an-old-attach-apply",
     "notified-behind-the-replies", "nothing-is-caught-up",
-    "each-member-has-its-own-time", "no-grace-when-the-leader-changes",
+    "each-member-has-its-own-time", "no-grace-when-the-leader-changes", "a-paused-leader-goes-on-to-expire",
 ]  # fmt: skip
 SEEDS_MOST = 40
 

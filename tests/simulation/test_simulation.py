@@ -36,7 +36,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     wanted = {
         "kill", "power cut", "stop", "pause", "suspend", "full disk", "failing disk", "checkpoint", "reconfig",
         "attach", "read", "expired", "session ended", "snapshot", "Forward", "Change", "TimeoutNow", "ReadRequest",
-        "refused write",
+        "refused write", "freeze",
     }  # fmt: skip
     assert wanted <= reached.keys()
 
