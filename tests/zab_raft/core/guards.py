@@ -226,6 +226,12 @@ MUTANTS = [
         "if self._committed_in_term and self._reads.begin_round(index):",
         "if self._reads.begin_round(index):",
     ),
+    Mutant("any-asker-confirms-its-read", "leadership.py", "if request.sender in self._seconders and ", "if "),
+    Mutant(
+        "asker-reads-before-the-first-commit", "leadership.py", "_seconders and self._committed_in_term", "_seconders"
+    ),
+    Mutant("asker-does-not-wait-for-what-it-has-to-see", "leadership.py", " and self._read_floor <= index:", ":"),
+    Mutant("who-was-a-quorum-stays-one", "leadership.py", "self._seconders = {", "self._seconders |= {"),
     Mutant(
         "read-round-is-known-by-the-callers-number",
         "read_queue.py",

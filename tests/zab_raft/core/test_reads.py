@@ -51,14 +51,58 @@ def test_r1_a_read_is_served_at_any_member(member: int) -> None:
     assert cell.members[member].commands == [b"a"]
 
 
-def test_r2_b3_no_read_before_the_first_commit_of_the_term() -> None:
+@pytest.mark.parametrize("member", [1, 2])
+def test_r2_b3_no_read_before_the_first_commit_of_the_term(member: int) -> None:
     cell = uncommitted_leader()
-    read(cell, 1, 7)
     cell.tick(1)
     cell.settle(lambda message: not isinstance(message, AppendRequest))
-    assert cell.members[1].reads == []
+    read(cell, member, 7)
+    cell.tick(1)
+    cell.settle(lambda message: not isinstance(message, AppendRequest))
+    assert cell.members[member].reads == []
     cell.settle()
-    assert cell.members[1].reads == [7], "it was held, not forgotten"
+    assert cell.members[member].reads == [7], "it was held, not forgotten"
+
+
+def is_confirmed_without_heartbeats(cell: Cell, member: int) -> bool:
+    read(cell, member, 7)
+    cell.settle(lambda message: isinstance(message, ReadRequest | ReadResponse))
+    return cell.members[member].reads == [7]
+
+
+@pytest.mark.parametrize(
+    ("voters", "learners", "is_quorum"),
+    [([1, 2], [], True), ([1, 2, 3], [], True), ([1], [2], True), ([1, 2, 3, 4], [], False), ([1, 3, 4], [2], False)],
+)
+def test_r4_who_asks_counts_for_its_own_read(voters: list[int], learners: list[int], is_quorum: bool) -> None:
+    cell = Cell(voters, learners=learners)
+    cell.elect(1)
+    assert is_confirmed_without_heartbeats(cell, 2) == is_quorum
+
+
+def test_r4_who_asks_is_not_enough_once_there_are_more_voters() -> None:
+    cell = Cell([1, 2, 3], learners=[4])
+    cell.elect(1)
+    cell.do(1, lambda node: node.propose_change(ConfChange(ChangeKind.SIMPLE, (Step(StepKind.ADD_VOTER, 4),))))
+    cell.settle()
+    assert cell[1].configuration.voters == {1, 2, 3, 4}
+    assert not is_confirmed_without_heartbeats(cell, 2)
+
+
+def test_r5_a_request_that_comes_late_confirms_no_read_of_a_deposed_leader() -> None:
+    cell = Cell()
+    cell.elect(1)
+    read(cell, 2, 7)
+    (late,) = cell.take()
+    cell.do(2, lambda node: node.forget_leader())
+    cell.do(3, lambda node: node.campaign())
+    cell.settle(lambda message: 1 not in (message.sender, message.to))
+    assert cell[1].role is cell[3].role is Role.LEADER
+    cell.take()
+    read(cell, 1, 8)
+    cell.step(late)
+    cell.settle(lambda message: isinstance(message, ReadResponse))
+    assert cell.members[1].reads == cell.members[2].reads == []
 
 
 @pytest.mark.parametrize("member", [1, 2])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from znoded.zab_raft.core import quorum
@@ -46,6 +46,8 @@ class Leadership:
         self._options = raft.options
         self._reads = ReadQueue(raft.options.reads)
         self._read_floor = 0
+        #: The members of which each is a quorum together with this one.
+        self._seconders: set[int] = set()
         self._tail = Inflights(UNCOUNTED, raft.options.tail_bytes)
         self._pending_change = raft.log.last_index
         self._commit_is_news = False
@@ -180,6 +182,15 @@ class Leadership:
         self._confirm_reads()
 
     def on_read_request(self, request: ReadRequest) -> None:
+        """Answer at once where the asker and this leader are a quorum, as in a cell of three.
+
+        The request says what the answer to a heartbeat would: its sender was in this term when the read had come. That
+        holds for the sender's own reads alone; all others may have come later.
+        """
+        raft, index = self._raft, self._log.committed
+        if request.sender in self._seconders and self._committed_in_term and self._read_floor <= index:
+            raft.send(ReadResponse(raft.id, request.sender, raft.term, request.request, index, refused=False))
+            return
         try:
             self.read_index(Read(request.sender, request.request))
         except Refused:
@@ -265,7 +276,8 @@ class Leadership:
                 self._send_append(member, even_if_empty=True)
 
     def _fill_window(self, member: int) -> None:
-        while self._send_append(member, even_if_empty=False):
+        progress, last_index = self.progress[member], self._log.last_index
+        while progress.next_index <= last_index and self._send_append(member, even_if_empty=False):
             pass
 
     def _send_append(self, member: int, even_if_empty: bool) -> bool:
@@ -344,6 +356,7 @@ class Leadership:
     def _sync_members(self, recently_active: bool) -> None:
         """Keep a progress for each member. A new one counts as active, so that adding it does not cost the quorum."""
         members = self._raft.configuration.members
+        self._seconders = {member for member in members if self._is_quorum({self._raft.id: True, member: True})}
         for gone in self.progress.keys() - members:
             del self.progress[gone]
         for new in sorted(members - self.progress.keys()):
@@ -377,6 +390,9 @@ class Leadership:
         active[self._raft.id] = True
         for progress in self.progress.values():
             progress.recently_active = False
+        return self._is_quorum(active)
+
+    def _is_quorum(self, active: Mapping[int, bool]) -> bool:
         configuration = self._raft.configuration
         return quorum.joint_vote(configuration.voters, configuration.outgoing, active) is VoteResult.WON
 
@@ -388,6 +404,8 @@ class Leadership:
             self._confirm_reads()
 
     def _confirm_reads(self) -> None:
+        if not self._reads.in_flight:
+            return
         if self._reads.index > self._log.committed:
             return
         configuration = self._raft.configuration
