@@ -19,6 +19,7 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import count
 from struct import Struct
 from typing import NamedTuple
@@ -134,6 +135,7 @@ def _payload(first_index: int, hard_state: HardState, columns: bytes, data: Sequ
     return b"".join((body, _COUNT.pack(len(data)), columns, joined, padding))
 
 
+@lru_cache(256)
 def _columns(number: int) -> Struct:
     """The heads of so many entries, column by column: one call packs a batch."""
     return Struct(f">{number}Q{number}B{number}I")

@@ -206,7 +206,8 @@ class CellDriver:
     def _do_turn(self, node: Node) -> None:
         self._look_at_leader(node)
         self._proposals.hand_over(node, self._peers.send)
-        self._proposals.propose(node)
+        if self._proposals.are_due(node):
+            self._proposals.propose(node)
         self._reads.ask(node)
         self._take_readies(node)
         if self._proposals.may_go_on(node):
@@ -219,6 +220,8 @@ class CellDriver:
             if self._failed or not (ready := node.ready()):
                 return
             self._take(node, ready)
+            if not ready.committed and not ready.snapshot:
+                return  # it was all there is, and the core was told nothing since
             if self._reactor.seconds() >= end_s:
                 break
         self._wake()
@@ -270,8 +273,10 @@ class CellDriver:
             self._write_queue.add(ready)
         if ready.committed:
             self._apply(node, ready.committed)
-        self._reads.confirmed(ready.reads)
-        self._reads.failed(ready.failed_reads)
+        if ready.reads:
+            self._reads.confirmed(ready.reads)
+        if ready.failed_reads:
+            self._reads.failed(ready.failed_reads)
 
     def _send(self, message: Message) -> None:
         if isinstance(message, InstallSnapshot):

@@ -18,6 +18,11 @@ from znoded.zab_raft.replica import BATCH_BYTES_LIMIT
 
 Send = Callable[[int, FrameKind, FrameRecord], bool]
 
+#: A leader with so many entries that are not committed is busy. With fewer, no write waits for another.
+BUSY_ENTRIES = 8
+#: So many are worth a batch of their own, however much is under way.
+FULL_BATCH_COMMANDS = 128
+
 
 class Proposals:
     """`own` is what was proposed here; what waits for the core is only there while this member leads.
@@ -64,12 +69,22 @@ class Proposals:
 
         What does not go through is given again when there is a connection.
         """
+        if self.own.all_given:
+            return
         if self.leads(node):
             self._waiting.extend(self.own.take())
         elif node.role is not Role.LEADER and node.leader != NOBODY:
             for kind, record in _frames(node.term, self.own.take()):
                 if not send(node.leader, kind, record):
                     return
+
+    def are_due(self, node: Node) -> bool:
+        """Whether to `propose` now. A busy leader gathers until what is under way is committed, or a batch is full.
+
+        Each batch costs every member a sync and several messages, whatever is in it (Nagle's rule, RFC 896).
+        """
+        count = len(self._waiting)
+        return count > 0 and (count >= FULL_BATCH_COMMANDS or node.last_index - node.committed_index < BUSY_ENTRIES)
 
     def propose(self, node: Node) -> None:
         """Propose in order; what the core does not take now, it may take the next time."""

@@ -245,6 +245,7 @@ class CellReplica(CellDriver):
         elif isinstance(record, bytes):
             if node.role is Role.LEADER:
                 self._machine.told(self._number(raft_id), record)
+            return  # the core has no part in it
         else:
             self._guarded(node.step, record)
         self._wake()

@@ -2,7 +2,7 @@
 
 The driver's part:
 
-1. `ready()` until it is None, after every call that may have changed something.
+1. `ready()` after every call that may have changed something, and again behind one that has a snapshot.
 2. Send `messages` at once.
 3. If `must_store`: write snapshot, hard state and entries of the Ready as one atomic record, in the order of the
    Readies; any number of writes may be under way. The entries replace everything stored from the first of them on. A
