@@ -40,11 +40,12 @@ MAY_IMPORT = {
     "addresses": set(),
     "exit": set(),
     "garbage_collection": set(),
+    "reactor": set(),
     "members": set(),
     "recover": {"still_there", "tree", "zab_raft"},
     "still_there": {"zab_raft"},
     "command": {"config", "members", "recover"},
-    "service": {"server", "admin", "config", "exit", "garbage_collection"},
+    "service": {"server", "admin", "config", "exit", "garbage_collection", "reactor"},
 }
 
 PURE_ROOMS = {"jute", "tree", "watches"}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +18,7 @@ from znoded.admin.site import admin_site
 from znoded.config import Config, ConfigError, load_toml, load_zoo_cfg, parse
 from znoded.exit import exit_in_failure
 from znoded.garbage_collection import GarbageCollection
+from znoded.reactor import set_up_reactor
 from znoded.server.cell_member import CellMember
 from znoded.server.listeners import with_backlog
 from znoded.server.member import Member
@@ -89,10 +89,7 @@ class Options(usage.Options):
 
 def makeService(options: Options) -> MultiService:
     """The service that runs one member and its admin listener."""
-    from twisted.internet import reactor  # not at import: twistd may yet choose which
-
-    # Twisted's timers follow the wall clock: they would stand still when it is set back, all fire when it is set on.
-    reactor.seconds = time.monotonic  # type: ignore[method-assign]
+    reactor = set_up_reactor()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)

@@ -1,0 +1,32 @@
+"""The reactor that a member runs on: Twisted's own for Linux, with less work for each socket that is ready."""
+
+from __future__ import annotations
+
+import sys
+import time
+from typing import Any
+
+from twisted.internet.epollreactor import EPollReactor
+from twisted.internet.main import installReactor
+
+
+class LeanReactor(EPollReactor):
+    """Enters no logging context for a socket. That takes as long as to answer a read, and our log does without."""
+
+    def doIteration(self, timeout_s: float | None) -> None:
+        """Wait so long for sockets, without end for None, and serve those that are ready."""
+        selectables = self._selectables
+        for descriptor, event in self._poller.poll(timeout_s, len(selectables)):
+            if descriptor in selectables:  # an earlier one may have closed it
+                self._doReadOrWrite(selectables[descriptor], descriptor, event)  # type: ignore[no-untyped-call]
+
+
+def set_up_reactor() -> Any:
+    """The reactor of this process, on the monotonic clock: a `LeanReactor`, unless `twistd --reactor` chose another."""
+    if "twisted.internet.reactor" not in sys.modules:
+        installReactor(LeanReactor())  # type: ignore[no-untyped-call]
+    from twisted.internet import reactor
+
+    # Twisted's timers follow the wall clock: they would stand still when it is set back, all fire when it is set on.
+    reactor.seconds = time.monotonic  # type: ignore[method-assign]
+    return reactor
