@@ -16,14 +16,13 @@ from unittest import mock
 
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation
-from znoded.server import set_watches
+from znoded.server import pipeline, set_watches
 from znoded.server.cell_member import CellMember
 from znoded.server.delivery import Delivery
 from znoded.server.handshake import Handshake
 from znoded.server.housekeeping import Housekeeping
 from znoded.server.member import Member
 from znoded.server.pipeline import Pipeline
-from znoded.server.read_gate import ReadGate
 from znoded.server.sessions import SessionTracker
 from znoded.server.wall_clock import wall_ms
 from znoded.tree.commands import HEAD, HEAD_BYTES
@@ -42,7 +41,7 @@ Plant = tuple[Any, str, Callable[[Any], Any]]
 
 
 def _reads_without_the_gate() -> list[Plant]:
-    return [(ReadGate, "keeps", lambda _: lambda gate, connection, op: False)]
+    return [(pipeline, "GATED", lambda _: frozenset())]
 
 
 def _reads_confirmed_by_nobody() -> list[Plant]:
@@ -136,6 +135,7 @@ def _attaches_of_two_processes_are_alike() -> list[Plant]:
         def unmarked(handshake: Any, member: Any) -> None:
             init(handshake, member)
             handshake._mark = 0
+            handshake._first_attach = handshake._next_attach(0)
 
         return unmarked
 
@@ -164,7 +164,7 @@ def _a_paused_leader_goes_on_to_expire() -> list[Plant]:
 def _notified_behind_the_replies() -> list[Plant]:
     late: list[tuple[Any, int, list[Any]]] = []
 
-    def notify(delivery: Any, zxid: int) -> None:
+    def notify(delivery: Any, zxid: int, ends_batch: bool) -> None:
         late.append((delivery, zxid, list(delivery._member.tree.events)))
 
     def change(original: Any) -> Any:
@@ -173,7 +173,7 @@ def _notified_behind_the_replies() -> list[Plant]:
             for each, zxid, events in list(late):
                 if each is delivery:
                     before, tree.events = tree.events, events
-                    original_notify(delivery, zxid)
+                    original_notify(delivery, zxid, False)
                     tree.events = before
                     late.remove((each, zxid, events))
             original(delivery)
@@ -192,7 +192,7 @@ def _nothing_is_caught_up() -> list[Plant]:
 
 
 def _reads_overtake_their_sessions_writes() -> list[Plant]:
-    def in_turn(pipeline: Any, connection: Any, xid: int, send: Any, record: bytes) -> None:
+    def in_turn(_pipeline: Any, connection: Any, xid: int, send: Any, record: bytes) -> None:
         send(connection, xid, record)
 
     return [(Pipeline, "_in_turn", lambda _: in_turn)]

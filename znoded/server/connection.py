@@ -13,8 +13,9 @@ import socket
 import struct
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.error import ConnectionDone
@@ -25,7 +26,7 @@ from zope.interface import implementer
 
 from znoded.jute.ops import Op
 from znoded.server.auth import with_identities
-from znoded.server.sender import Sender, sender_for
+from znoded.server.sender import PlainSender, Sender, sender_for
 from znoded.server.stats import RequestStats
 from znoded.server.tls import subject_rfc2253
 
@@ -55,6 +56,7 @@ NO_WRITES: frozenset[int] = frozenset()
 IPV6_GROUPS = struct.Struct(">8H")
 
 
+@lru_cache(maxsize=4096)
 def shown_address(host: str) -> str:
     """The address of a client as ZooKeeper shows it: of IPv6 all eight groups, as Java writes them.
 
@@ -218,7 +220,7 @@ class ClientConnection(Protocol):
         if self.kept is None:
             return data
         self.kept += data
-        return self._take_kept() if len(self.kept) >= self._need_bytes else b""
+        return self.take_kept() if len(self.kept) >= self._need_bytes else b""
 
     def keep(self, data: bytes, need_bytes: int = 0) -> None:
         """Keep what cannot be served yet, and look at it again when there are `need_bytes`."""
@@ -241,11 +243,11 @@ class ClientConnection(Protocol):
         self._skip_bytes = size_bytes
         self._skip_xid = xid
 
-    def take_kept(self, size_bytes: int) -> tuple[bytes, bytes]:
-        """The first `size_bytes` of what is kept, and the rest. Nothing is kept any more."""
+    def take_kept(self) -> bytes:
+        """What is kept, which it is no more."""
         kept = bytes(self.kept or b"")
         self.kept = None
-        return kept[:size_bytes], kept[size_bytes:]
+        return kept
 
     def serve_behind(self, data: bytes) -> None:
         """Serve this, which came behind what was served just now, and read on."""
@@ -257,9 +259,6 @@ class ClientConnection(Protocol):
         elif data:
             self.member.pipeline.serve([(self, data)])
         self.go_on()
-
-    def _take_kept(self) -> bytes:
-        return self.take_kept(len(self.kept or b""))[0]
 
     def is_stalled(self) -> bool:
         """Whether nothing more may be read from this client for now."""
@@ -310,7 +309,7 @@ class ClientConnection(Protocol):
             return  # its session is about to end
         self.is_reading = True
         if self.kept and not self._skip_bytes and not self.waits_at_gate:  # which serves what waits there
-            self.member.pipeline.serve([(self, self._take_kept())])
+            self.member.pipeline.serve([(self, self.take_kept())])
         if self.is_reading and not self.has_ended:
             self._receive(True)
 
@@ -382,6 +381,20 @@ class ClientConnection(Protocol):
         self.put(frame)
         if self._sender.blocked:
             self._check_output_limit()
+
+    @staticmethod
+    def notify_idle(watchers: Iterable[ClientConnection], frame: bytes) -> list[ClientConnection]:
+        """Send a watch notification at once where nothing stands before it; the others are returned, for `notify`."""
+        senders, others = [], []
+        for watcher in watchers:
+            sender = watcher._sender
+            if type(sender) is PlainSender and not sender.blocked and not watcher.out and watcher.state is OPEN:
+                watcher.stats.packets_sent += 1
+                senders.append(sender)
+            else:
+                others.append(watcher)
+        PlainSender.broadcast(senders, frame)
+        return others
 
     def _check_output_limit(self) -> None:
         """Cut off a client that does not read while its output grows beyond the limit, and what it had asked for."""

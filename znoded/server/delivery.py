@@ -17,7 +17,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.server.connection import OPEN, ClientConnection
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
-from znoded.tree.acl import Identity, allowed
+from znoded.tree.acl import Acls, allowed
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 
 if TYPE_CHECKING:
@@ -30,6 +30,8 @@ SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
 OP_OFFSET = struct.calcsize(">qqqq")
 #: Those of them that answer a connection's request.
 ANSWERS = (DECIDED_RECONFIG, TXN)
+#: Of fewer watchers one may well be the writer, whose notification and reply are better sent together.
+CROWD_WATCHERS = 8
 
 
 class Delivery:
@@ -55,12 +57,13 @@ class Delivery:
         to_flush = self._to_flush
         pack = REPLY.pack
         lagging = self.lagging
+        last_zxid = first_zxid + len(commands) - 1
         for command in commands:
             if lagging:
                 self._catch_up(command)
             session_id, attach, sequence, error, body = next(applied)
             if watchers:
-                self._notify(tree.zxid)
+                self._notify(tree.zxid, tree.zxid == last_zxid)
             events.clear()
             if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
                 continue
@@ -147,26 +150,24 @@ class Delivery:
                 connection.stats.answered(answered, latency_ms)
                 stats.answered(answered, latency_ms)
 
-    def _notify(self, zxid: int) -> None:
-        """Queue the notifications of one change: one per event and watcher, if the watcher may read the node."""
-        watches = self._member.watches
-        tree = self._member.tree
-        for event_type, path, acl in tree.events:
-            told = watches.fire(event_type, path)
-            if not told:
-                continue
-            frame = notification_frame(zxid, event_type, path)
-            verdicts: dict[tuple[Identity, ...], bool] = {}  # an ACL can be long, and most watchers are alike
-            for watcher in told:
-                if acl is not None:
-                    identities = watcher.identities
-                    if identities not in verdicts:
-                        verdicts[identities] = allowed(acl, Perm.READ, identities)
-                    if not verdicts[identities]:
-                        continue
+    def _notify(self, zxid: int, ends_batch: bool) -> None:
+        """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
+
+        The last of a batch has none to wait for: a crowd gets it at once.
+        """
+        member = self._member
+        fired = []
+        for event_type, path, acl in member.tree.events:
+            if told := member.watches.fire(event_type, path):
+                fired.append((notification_frame(zxid, event_type, path), told if acl is None else _readers(told, acl)))
+        for frame, told in fired:
+            queued = told
+            if ends_batch and len(told) >= CROWD_WATCHERS and told is fired[-1][1]:
+                queued = ClientConnection.notify_idle(told, frame)
+                member.stats.packets_sent += len(told) - len(queued)
+            for watcher in queued:
                 watcher.notify(frame)
-                if not watcher.touched:
-                    self.flush_later(watcher)
+                self.flush_later(watcher)
 
     def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
         """Whether this was about a session, and not about znodes."""
@@ -205,3 +206,10 @@ class Delivery:
                 xid, _, _ = connection.pending.popleft()
                 connection.put(reply_frame(xid, member.zxid, error))
             connection.finish()
+
+
+def _readers(watchers: list[ClientConnection], acl: Acls) -> list[ClientConnection]:
+    """Those that may read a node with this ACL. It can be long, and most watchers are alike."""
+    distinct = {watcher.identities for watcher in watchers}
+    may_read = {identities for identities in distinct if allowed(acl, Perm.READ, identities)}
+    return [watcher for watcher in watchers if watcher.identities in may_read]

@@ -11,11 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.frames import frame
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
-from znoded.jute.records import ConnectRequest, ConnectResponse
-from znoded.server.connection import ClientConnection, State
+from znoded.jute.records import ConnectRequest
+from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
+from znoded.server.replies import connect_frame
 from znoded.server.sessions import LiveSession
 from znoded.server.wall_clock import wall_ms
 from znoded.tree.proposals import attach_session, new_session
@@ -35,6 +35,7 @@ class Handshake:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._mark = int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
+        self._first_attach = self._next_attach(0)
         #: Connections that wait for a session, by its id and their attach: its command is on its way through the log.
         self._opening: dict[tuple[int, int], ClientConnection] = {}
         self.request_count = 0
@@ -92,14 +93,13 @@ class Handshake:
         if member.turns_clients_away and not (member.is_read_only and request.read_only):
             connection.abort()
             return
-        may_be_behind = request.last_zxid_seen > member.zxid or (
-            request.session_id != 0 and request.session_id not in member.tree.sessions
-        )
+        is_behind = request.last_zxid_seen > member.zxid
+        may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in member.tree.sessions)
         if may_be_behind and member.gate is not None and not is_confirmed and not member.is_read_only:
-            connection.state = State.OPENING
+            connection.state = OPENING
             member.gate.confirm(partial(self._confirmed, connection, request))
             return
-        if request.last_zxid_seen > member.zxid:
+        if is_behind:
             # A client that has seen more than this member knows must look for another; ZooKeeper closes without a word,
             # too.
             connection.abort()
@@ -117,9 +117,9 @@ class Handshake:
             self._open(connection, timeout_ms)
 
     def _confirmed(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool) -> None:
-        if connection.state is not State.OPENING:
+        if connection.state is not OPENING:
             return
-        connection.state = State.NEW
+        connection.state = NEW
         if is_confirmed:
             self._connect(connection, request, is_confirmed)
         else:
@@ -131,17 +131,17 @@ class Handshake:
             member.cut_off(connection, f"there are {len(member.sessions)} sessions already (limits.sessions)")
             return
         session_id = member.next_session_id()
-        attach = self._next_attach(0)
+        attach = self._first_attach
         if not member.propose(new_session(wall_ms(), session_id, attach, timeout_ms, None)):
             connection.abort()
             return
-        connection.state = State.OPENING
+        connection.state = OPENING
         self._opening[session_id, attach] = connection
 
     def open_unconnected(self, timeout_ms: int) -> int | None:
         """Propose a session that no connection waits for: its id, or None while the log takes nothing."""
         session_id = self._member.next_session_id()
-        proposed = new_session(wall_ms(), session_id, self._next_attach(0), timeout_ms, None)
+        proposed = new_session(wall_ms(), session_id, self._first_attach, timeout_ms, None)
         return session_id if self._member.propose(proposed) else None
 
     def _next_attach(self, attach: int) -> int:
@@ -177,7 +177,7 @@ class Handshake:
         if not member.replica.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
             connection.abort()
             return
-        connection.state = State.OPENING
+        connection.state = OPENING
         self._opening[session.id, attach] = connection
 
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
@@ -222,7 +222,7 @@ class Handshake:
     def _let_in(self, live: LiveSession, password: bytes) -> None:
         """Open the connection that asked for this hold of the session, if it is here and still there."""
         connection = self._opening.pop((live.session_id, live.attach), None)
-        if connection is None or connection.state is not State.OPENING:
+        if connection is None or connection.state is not OPENING:
             return
         live.connection = connection
         connection.live = live
@@ -231,7 +231,7 @@ class Handshake:
         connection.last_op = Op.CREATE_SESSION
         connection.last_xid = 0
         connection.last_zxid = self._member.zxid
-        connection.state = State.OPEN
+        connection.state = OPEN
         self._respond(connection, live.timeout_ms, live.session_id, password)
         self._member.delivery.flush_later(connection)
 
@@ -250,10 +250,10 @@ class Handshake:
         connection.is_read_only = True
         connection.forbid_writes()
         connection.is_serializable = True
-        connection.state = State.OPEN
+        connection.state = OPEN
         self._respond(connection, timeout_ms, session_id, password)
 
     def _respond(self, connection: ClientConnection, timeout_ms: int, session_id: int, password: bytes) -> None:
         """Answer in kind: an old client that sent no read-only byte must not get one."""
         read_only = connection.is_read_only if connection.read_only_byte else None
-        connection.put(frame(ConnectResponse(0, timeout_ms, session_id, password, read_only).encode()))
+        connection.put(connect_frame(timeout_ms, session_id, password, read_only))

@@ -26,6 +26,7 @@ from znoded.server.read_gate import HELD_BYTES_LIMIT
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.sasl import SaslFailure
 from znoded.server.turns import TURN_S
+from znoded.server.wall_clock import wall_ms
 from znoded.tree.acl import size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
 from znoded.tree.znode import STAT_BYTES
@@ -40,6 +41,7 @@ REQUEST_HEADER_BYTES = 8
 #: The least that a read of one path has: the header, the length of the path, the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
 EXISTS = int(Op.EXISTS)
+SYNC = int(Op.SYNC)
 NODE_READS = frozenset((int(Op.GET_DATA), EXISTS))
 #: A request up to this many times the limit is still read to its end, so that its error can be answered; a larger one
 #: ends the connection, as Kazoo's own tests ask for 2 MiB at the default limit.
@@ -58,7 +60,7 @@ GATED = frozenset(
 )  # fmt: skip
 NOTHING: frozenset[int] = frozenset()
 #: What a member that is cut off from the others cannot do.
-NOT_READ_ONLY = CHANGES | {int(Op.SYNC)}
+NOT_READ_ONLY = CHANGES | {SYNC}
 
 #: What does not stand behind a write, but waits until it is answered. What waits behind a write is answered in one go
 #: with it: several of the reads that take long would take too long. Who asks is looked at then: so nobody becomes
@@ -95,11 +97,10 @@ class Pipeline:
         """
         started = time.monotonic()
         heard_ms = int(started * 1000)
-        now_ms = int(time.time() * 1000)
         member = self._member
         takes_writes = member.replica.writable
         propose = member.replica.propose
-        room, room_bytes = member.room_for_writes()
+        now_ms = room = room_bytes = 0  # looked up for the first write: most often there is none
         own_room, own_room_bytes = self._outstanding_limit, self._outstanding_bytes_limit
         nodes = self._tree.nodes
         acls = self._tree.acls
@@ -141,6 +142,9 @@ class Pipeline:
                         if pending is None:
                             pending = connection.pending = deque()
                         if head_prefix is None:
+                            if not now_ms:
+                                now_ms = wall_ms()
+                                room, room_bytes = member.room_for_writes()
                             head_prefix = pack_prefix(now_ms, connection.session_id, connection.attach)
                         connection.sequence = sequence = connection.sequence + 1
                         identities = connection.identities_record
@@ -162,7 +166,7 @@ class Pipeline:
                             may_stall = True
                             break
                         continue
-                    if op in gated and gate is not None and gate.keeps(connection, op):
+                    if op in gated and (op == SYNC or not connection.is_serializable) and gate is not None:
                         gate.hold(connection, data[position:])
                         position = end
                         if connection.live is not None:
@@ -319,7 +323,7 @@ class Pipeline:
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
         send = self._senders.get(op)
-        if send is not None and not (op == Op.SYNC and connection.is_read_only):
+        if send is not None and not (op == SYNC and connection.is_read_only):
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
                 answer_bytes = self._answer_bytes(connection, op, record)
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)

@@ -66,10 +66,13 @@ class SocketPoller:
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
         """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once."""
+        # `accept` itself makes enumerations of family and type for each client, for half as long as the kernel takes.
+        accept, family, kind = cast(Any, port.socket)._accept, port.socket.family, port.socket.type
         clients: list[tuple[socket.socket, Any]] = []
         while len(clients) < ACCEPT_LIMIT:
             try:
-                clients.append(port.socket.accept())
+                descriptor, address = accept()
+                clients.append((socket.SocketType(family, kind, 0, descriptor), address))
             except BlockingIOError:
                 break
             except OSError:

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from znoded.jute.ops import Op
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
 
 if TYPE_CHECKING:
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
 RETRY_S = 0.05
 #: A connection is read from until so much of it waits.
 HELD_BYTES_LIMIT = 256 * 1024
-
-SYNC = int(Op.SYNC)
 
 
 class ReadGate:
@@ -48,10 +45,6 @@ class ReadGate:
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []
 
-    def keeps(self, connection: ClientConnection, op: int) -> bool:
-        """Whether a request of this kind has to wait. Those that do not want it are served from what is here."""
-        return op == SYNC or not connection.is_serializable
-
     def hold(self, connection: ClientConnection, data: bytes) -> None:
         """Have `data`, and what the connection sends behind it, served when it is confirmed. `ask` has to follow."""
         connection.keep(data, UNTIL_CONFIRMED)
@@ -70,9 +63,14 @@ class ReadGate:
             self._reactor.callLater(RETRY_S, self.confirm, self._answered)
             return
         asked, self._asked = self._asked, []
-        open_ones = [(connection, size) for connection, size in asked if connection.state is OPEN and connection.kept]
-        confirmed = [(connection, *connection.take_kept(size_bytes)) for connection, size_bytes in open_ones]
-        self._pipeline.serve([(connection, data) for connection, data, _ in confirmed], confirmed=True)
-        for connection, _, rest in confirmed:
-            connection.serve_behind(rest)
+        confirmed, behind = [], []
+        for connection, size_bytes in asked:
+            if connection.state is OPEN and connection.kept:
+                kept = connection.take_kept()
+                confirmed.append((connection, kept[:size_bytes]))
+                behind.append((connection, kept[size_bytes:]))
+        self._pipeline.serve(confirmed, confirmed=True)
+        for connection, rest in behind:
+            if rest or not connection.is_reading:
+                connection.serve_behind(rest)
         self.ask()

@@ -12,6 +12,15 @@ REPLY = struct.Struct(">iiqi")
 REPLY_HEADER_BYTES = 16
 #: The same, then event type, keeper state and the length of the path, which follows.
 NOTIFICATION = struct.Struct(">iiqiiii")
+#: Frame length, protocol version, timeout, session id and the length of the password, which follows.
+CONNECTED = struct.Struct(">iiiqi")
+READ_ONLY_BYTES = {None: b"", False: b"\0", True: b"\1"}
+
+
+def connect_frame(timeout_ms: int, session_id: int, password: bytes, read_only: bool | None) -> bytes:
+    """The answer to a connect request, a `ConnectResponse`; `read_only` None leaves that byte out."""
+    rest = password + READ_ONLY_BYTES[read_only]
+    return CONNECTED.pack(CONNECTED.size - 4 + len(rest), 0, timeout_ms, session_id, len(password)) + rest
 
 
 def reply_frame(xid: int, zxid: int, error: int, body: bytes = b"") -> bytes:

@@ -7,7 +7,7 @@ queues.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from twisted.internet.interfaces import IPullProducer, IPushProducer
@@ -72,6 +72,21 @@ class PlainSender(Sender):
             return
         if sent < len(data):
             self._queue(data[sent:])
+
+    @staticmethod
+    def broadcast(senders: Sequence[PlainSender], data: bytes) -> None:
+        """`send` the same by each of these, none of which is blocked.
+
+        As little as can be is done between two sends: behind each, the processor's caches are the kernel's.
+        """
+        size_bytes = len(data)
+        for place, socket_send in enumerate([sender._socket_send for sender in senders]):
+            try:
+                sent = socket_send(data)
+            except OSError:
+                sent = 0  # `send` meets it again, and knows what to do
+            if sent < size_bytes:
+                senders[place].send(data[sent:])
 
     def send_part(self, data: bytes, start: int) -> int:
         if self.blocked:
