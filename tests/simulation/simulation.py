@@ -11,7 +11,6 @@ import tempfile
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,6 +18,7 @@ from typing import Any, cast
 
 from tests.simulation.calls import Call, check_read
 from tests.simulation.client import REGISTERS, Client
+from tests.simulation.config import member_config, server_line
 from tests.simulation.laws import simulated
 from tests.simulation.line import Line
 from tests.simulation.linearizability import Undecided, is_linearizable, operations
@@ -27,12 +27,12 @@ from tests.simulation.network import Network, WorldPeers
 from tests.simulation.readiness import Probes
 from tests.simulation.reference import Reference, Step
 from tests.simulation.sessions import SessionWitness
-from tests.simulation.trouble import ELECTION_MS, HEARTBEAT_MS, TICK_MS, Trouble
+from tests.simulation.trouble import Trouble
 from tests.simulation.world import World
 from tests.tree.test_checkpoint_tables import state
 from tests.zab_raft.cell.hand_over import hand_over
 from tests.zab_raft.core.history import History, Violation, require
-from znoded.config import Config, parse
+from znoded.config import Config
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.server.membership import configured_roster
@@ -43,8 +43,6 @@ from znoded.zab_raft.core.messages import Message
 from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
 
 RECOVERY_S = 40.0
-SEGMENT_BYTES = 16_384
-SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 ADMIN = 1
 CALLS_AT_THE_END = 6
 #: The share of runs that end with a frozen host.
@@ -174,29 +172,7 @@ class Simulation:
         if number not in self._configs:
             roles = dict(self._tables.get(number, self._founding))
             roles.setdefault(number, "voter")
-            members = {
-                str(each): {"peer": f"127.0.0.1:{2000 + each}", "client": f"127.0.0.1:{3000 + each}", "role": role}
-                for each, role in sorted(roles.items())
-            }
-            config = parse(
-                {
-                    "member": number,
-                    "data_dir": str(self.directory / f"member-{number}"),
-                    "tick_ms": TICK_MS,
-                    "admin": {},
-                    "auth": {"super_digest": SUPER_DIGEST},
-                    "limits": {"connections_per_address": 0},
-                    "tree": {"reconfig": True, "sweep_interval_ms": 1000},
-                    "cell": {"members": members, "heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},
-                }
-            )
-            # Smaller than anybody could want them.
-            self._configs[number] = replace(
-                config,
-                client=replace(config.client, listen=()),
-                log=replace(config.log, segment_bytes=SEGMENT_BYTES, checkpoint_bytes=self.trouble.checkpoint_bytes),
-                cell=replace(config.cell, log_tail_bytes=self.trouble.log_tail_bytes),
-            )
+            self._configs[number] = member_config(number, roles, self.directory, self.trouble)
         return self._configs[number]
 
     def _machine(self, number: int) -> Machine:
@@ -508,8 +484,7 @@ class Simulation:
                 self._tables[number] = dict.fromkeys(present, "voter")
                 self._configs.pop(number, None)
             role = self.chance.choice(("participant", "participant", "observer"))
-            line = f"server.{number}=127.0.0.1:{2000 + number}:{2000 + number}:{role};127.0.0.1:{3000 + number}"
-            if admin.ask_reconfig(line.encode(), None) and not machine.runs:
+            if admin.ask_reconfig(server_line(number, role), None) and not machine.runs:
                 machine.start()
         elif len(present) > 1:
             admin.ask_reconfig(None, b"%d" % self.chance.choice(present))

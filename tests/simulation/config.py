@@ -1,0 +1,45 @@
+"""How the members of a simulated cell are configured."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from tests.simulation.trouble import ELECTION_MS, HEARTBEAT_MS, TICK_MS, Trouble
+from znoded.config import Config, parse
+
+SEGMENT_BYTES = 16_384
+SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+
+
+def member_config(number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble) -> Config:
+    """The configuration of one member; `roles` has all that it names, by their numbers."""
+    members = {
+        str(each): {"peer": f"127.0.0.1:{2000 + each}", "client": f"127.0.0.1:{3000 + each}", "role": role}
+        for each, role in sorted(roles.items())
+    }
+    config = parse(
+        {
+            "member": number,
+            "data_dir": str(directory / f"member-{number}"),
+            "tick_ms": TICK_MS,
+            "admin": {},
+            "auth": {"super_digest": SUPER_DIGEST},
+            "limits": {"connections_per_address": 0},
+            "tree": {"reconfig": True, "sweep_interval_ms": 1000},
+            "cell": {"members": members, "heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},
+        }
+    )
+    # Smaller than anybody could want them.
+    return replace(
+        config,
+        client=replace(config.client, listen=()),
+        log=replace(config.log, segment_bytes=SEGMENT_BYTES, checkpoint_bytes=trouble.checkpoint_bytes),
+        cell=replace(config.cell, log_tail_bytes=trouble.log_tail_bytes),
+    )
+
+
+def server_line(number: int, role: str) -> bytes:
+    """What a reconfig names a joining member by; `role` is in ZooKeeper's words."""
+    return f"server.{number}=127.0.0.1:{2000 + number}:{2000 + number}:{role};127.0.0.1:{3000 + number}".encode()
