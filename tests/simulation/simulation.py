@@ -140,7 +140,7 @@ class Simulation:
         self._await("leader", self._has_leader)
         self._await("equal members", self._settles)
         probes = Probes(self)
-        self._await("ready members", lambda: self._tidy() or probes.all_ready())
+        self._await("ready members", partial(self._are_ready, probes))
         self._await("equal members", self._settles)  # sessions may have ended meanwhile
         self._check_end()
         # Last, and by a chance of its own, so that the seeds that are kept still come to what they once found.
@@ -543,6 +543,10 @@ class Simulation:
             and len({(machine.replica.applied_index, machine.replica.last_index) for machine in running}) == 1
             and all(machine.replica.applied_index == machine.replica.last_index for machine in running)
         )
+
+    def _are_ready(self, probes: Probes) -> bool:
+        self._tidy()
+        return probes.all_ready()
 
     def _tidy(self) -> None:
         """All members run, and those that are none any more, and are not told, do not."""
