@@ -1,7 +1,8 @@
 """What becomes of committed commands: apply each to the tree, answer its client, tell the watchers.
 
 Notifications of a change are queued before the reply of the write that caused it, and before any reply that could show
-the new state; each connection touched by a batch is flushed once, at its end.
+the new state; each connection touched by a batch is flushed once, at its end. Only the last notification of a batch
+goes out before that, if it is for a crowd.
 """
 
 from __future__ import annotations
@@ -153,16 +154,16 @@ class Delivery:
     def _notify(self, zxid: int, ends_batch: bool) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
 
-        The last of a batch has none to wait for: a crowd gets it at once.
+        No other follows the last one of a batch, to be sent with it: a crowd gets that one at once.
         """
         member = self._member
         fired = []
         for event_type, path, acl in member.tree.events:
             if told := member.watches.fire(event_type, path):
                 fired.append((notification_frame(zxid, event_type, path), told if acl is None else _readers(told, acl)))
-        for frame, told in fired:
+        for count, (frame, told) in enumerate(fired, 1):
             queued = told
-            if ends_batch and len(told) >= CROWD_WATCHERS and told is fired[-1][1]:
+            if ends_batch and count == len(fired) and len(told) >= CROWD_WATCHERS:
                 queued = ClientConnection.notify_idle(told, frame)
                 member.stats.packets_sent += len(told) - len(queued)
             for watcher in queued:

@@ -166,6 +166,7 @@ class Pipeline:
                             may_stall = True
                             break
                         continue
+                    # Who is content with serializable reads waits only for a sync.
                     if op in gated and (op == SYNC or not connection.is_serializable) and gate is not None:
                         gate.hold(connection, data[position:])
                         position = end

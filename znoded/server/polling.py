@@ -1,6 +1,6 @@
 """How plain connections are accepted and read: by a poller of our own, which is one readable descriptor to the reactor.
 
-Twisted enters a logging context and looks up methods for each readable socket, which costs as much as answering a read.
+The reactor looks up methods for each readable socket and serves each by itself, which costs as much as a read does.
 Here all sockets that are ready are read in one go. What is written, and how a connection is closed, stays with Twisted.
 """
 
@@ -66,9 +66,9 @@ class SocketPoller:
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
         """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once."""
-        # `accept` itself makes enumerations of family and type for each client, for half as long as the kernel takes.
+        # Not `socket.accept`: it makes enums of family and type for each client, which adds half of the kernel's time.
         accept, family, kind = cast(Any, port.socket)._accept, port.socket.family, port.socket.type
-        clients: list[tuple[socket.socket, Any]] = []
+        clients: list[tuple[socket.SocketType, Any]] = []
         while len(clients) < ACCEPT_LIMIT:
             try:
                 descriptor, address = accept()
@@ -151,12 +151,12 @@ class PolledServer(Server):
     protocol: ClientConnection
     logstr = repstr = "a client"
 
-    def __init__(self, poller: SocketPoller, client: socket.socket, address: tuple[Any, ...], port: Port) -> None:
+    def __init__(self, poller: SocketPoller, client: socket.SocketType, address: tuple[Any, ...], port: Port) -> None:
         """`client` is the socket that `port` accepted, and `address` its peer's."""
         self._poller = poller
         protocol = cast(Any, port.factory).buildProtocol(None)
         # Twisted's own initialisation of a Server makes texts for logs as well, for longer than all the rest takes.
-        Connection.__init__(self, client, protocol, port.reactor)
+        Connection.__init__(self, cast(socket.socket, client), protocol, port.reactor)
         self.server = port
         self.client = address
         self.hostname = address[0]

@@ -1,4 +1,4 @@
-"""What a server sends, as whole frames: replies and notifications, with length, header and record."""
+"""What a server sends, as whole frames: the answer to a connect request, replies and notifications."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ READ_ONLY_BYTES = {None: b"", False: b"\0", True: b"\1"}
 
 
 def connect_frame(timeout_ms: int, session_id: int, password: bytes, read_only: bool | None) -> bytes:
-    """The answer to a connect request, a `ConnectResponse`; `read_only` None leaves that byte out."""
+    """The answer to a connect request, a `ConnectResponse` packed in one go; `read_only` None leaves that byte out."""
     rest = password + READ_ONLY_BYTES[read_only]
     return CONNECTED.pack(CONNECTED.size - 4 + len(rest), 0, timeout_ms, session_id, len(password)) + rest
 

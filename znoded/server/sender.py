@@ -77,7 +77,7 @@ class PlainSender(Sender):
     def broadcast(senders: Sequence[PlainSender], data: bytes) -> None:
         """`send` the same by each of these, none of which is blocked.
 
-        As little as can be is done between two sends: behind each, the processor's caches are the kernel's.
+        As little as possible is done between two sends: each system call leaves the processor's caches cold.
         """
         size_bytes = len(data)
         for place, socket_send in enumerate([sender._socket_send for sender in senders]):

@@ -79,7 +79,7 @@ class Proposals:
                     return
 
     def are_due(self, node: Node) -> bool:
-        """Whether to `propose` now. A busy leader gathers until what is under way is committed, or a batch is full.
+        """Whether to `propose` now. A leader gathers while it is busy, until a batch is full.
 
         Each batch costs every member a sync and several messages, whatever is in it (Nagle's rule, RFC 896).
         """

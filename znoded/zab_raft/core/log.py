@@ -134,7 +134,7 @@ class RaftLog:
     def take_committed(self, most_bytes: int) -> list[Entry]:
         """Entries to apply next, each once: committed, and durable here."""
         if self.committed <= self.handed_out:
-            return []
+            return []  # the usual case, told without working out what is durable
         last = min(self.committed, self.stable_index)
         if self.unstable.snapshot is not None or last <= self.handed_out:
             return []
