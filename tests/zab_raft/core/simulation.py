@@ -178,6 +178,7 @@ class Simulation:
 
     def _pump(self, member: Member) -> None:
         while (ready := member.alive.ready()) is not None:
+            assert ready.snapshot or ready.committed or member.alive.ready() is None, "a Ready has all there is to do"
             for message in ready.messages:
                 self._send(member, message)
             if ready.must_store:

@@ -89,6 +89,18 @@ def test_r4_who_asks_is_not_enough_once_there_are_more_voters() -> None:
     assert not is_confirmed_without_heartbeats(cell, 2)
 
 
+def test_r7_who_missed_an_append_does_not_wait_for_a_tick_with_its_read() -> None:
+    cell = Cell()
+    cell.elect(1)
+    cell.do(1, lambda node: node.unreachable(2))
+    cell.propose(1, b"a")
+    cell.settle(lambda message: message.to != 2)
+    cell.take()
+    read(cell, 2, 7)
+    cell.settle()
+    assert (cell.members[2].commands, cell.members[2].reads) == ([b"a"], [7])
+
+
 def test_r5_a_request_that_comes_late_confirms_no_read_of_a_deposed_leader() -> None:
     cell = Cell()
     cell.elect(1)

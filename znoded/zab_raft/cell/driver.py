@@ -332,6 +332,7 @@ class CellDriver:
         else:
             node.applied(entry.index)
         self._members_changed()
+        self._wake()  # another quorum may have committed what gathered proposals waited for
 
     def _apply_term_start(self, node: Node, entry: Entry) -> None:
         node.applied(entry.index)

@@ -190,6 +190,8 @@ class Leadership:
         raft, index = self._raft, self._log.committed
         if request.sender in self._seconders and self._committed_in_term and self._read_floor <= index:
             raft.send(ReadResponse(raft.id, request.sender, raft.term, request.request, index, refused=False))
+            if self.progress[request.sender].mode is Mode.PROBE:
+                self._send_heartbeats()  # it may lack what it has to see, and is sent that when it answers one
             return
         try:
             self.read_index(Read(request.sender, request.request))
