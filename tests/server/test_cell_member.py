@@ -118,6 +118,33 @@ def test_what_was_told_into_a_connection_that_was_cut_is_told_again(house: Follo
     assert not house.replica.told
 
 
+@pytest.mark.parametrize("seems_reached", [False, True])
+@pytest.mark.parametrize("way_back", [CellMember.leader_reached, lambda member: member.leader_changed(2, 1)])
+def test_a_leader_that_is_back_learns_who_waits_before_it_confirms_their_reads(
+    house: FollowersHouse, client: Client, seems_reached: bool, way_back: Callable[[CellMember], None]
+) -> None:
+    """Else it could end a session just after an answer that promised a whole timeout."""
+    unconnected = house.member.sessions.add(7, 4_000, house.now_ms, 0)
+    house.replica.confirms = None
+    house.replica.reaches_leader = seems_reached
+    client.send(exists(1, b"/"))
+    house.member.heard(unconnected)
+    house.pass_time(500)
+    house.replica.told.clear()
+    house.replica.reaches_leader = True
+    way_back(house.member)
+    assert house.replica.told == [client.session_id.to_bytes(8, signed=True), (7).to_bytes(8)]
+
+
+def test_who_was_kept_alive_long_ago_is_not_told_again(house: FollowersHouse) -> None:
+    house.member.heard(house.member.sessions.add(7, 40_000, house.now_ms, 0))
+    house.pass_time(cell_member.TELL_AGAIN_MS)
+    house.pass_time(500)
+    house.replica.told.clear()
+    house.member.leader_reached()
+    assert not house.replica.told
+
+
 def test_a_short_tick_makes_no_report_in_each_turn_of_the_reactor(house: FollowersHouse) -> None:
     short = FollowersHouse(tick_ms=1)
     short.client(timeout_ms=20)

@@ -107,6 +107,8 @@ def make_peers(config: Config, reactor: Any, identity: Identity, directory: str,
 class CellMember(Member):
     """One of the members of a cell."""
 
+    gate: ReadGate
+
     def __init__(self, config: Config, reactor: Any) -> None:
         super().__init__(config, reactor, partial(_make_replica, config))
         self.cell = cast(CellReplica, self.replica)
@@ -117,6 +119,8 @@ class CellMember(Member):
         self._reporting.clock = reactor
         self._last_report_ms = 0
         self._heard_unconnected: set[int] = set()
+        #: The sessions that were `heard` lately, and when.
+        self._kept_alive_ms: dict[int, int] = {}
         self._leaderless_since_ms: int | None = self.monotonic_ms()
         self._is_cut_off = False
         self._leads_since_ms = 0
@@ -183,10 +187,11 @@ class CellMember(Member):
 
     def heard(self, live: LiveSession) -> None:
         super().heard(live)
-        if self.cell.reaches_leader and not self.cell.leads:
+        if self.cell.leads:
+            return
+        self._kept_alive_ms[live.session_id] = live.heard_ms
+        if self.cell.reaches_leader:
             self._tell_heard([live.session_id])  # before it confirms the read of whoever was heard
-        elif not self.cell.leads:
-            self._heard_unconnected.add(live.session_id)
 
     def connection_lost(self, connection: ClientConnection) -> None:
         """A client's connection is gone: what was heard by it since the last report is still to be told."""
@@ -244,6 +249,17 @@ class CellMember(Member):
         ]
         self._tell_heard([*heard, *self._heard_unconnected])
         self._heard_unconnected.clear()
+        self._kept_alive_ms = {
+            session_id: heard_ms
+            for session_id, heard_ms in self._kept_alive_ms.items()
+            if since_ms - heard_ms < TELL_AGAIN_MS
+        }
+
+    def _report_again(self) -> None:
+        """There is a way to a leader again: before it confirms a read that waited, it learns whose that is."""
+        self.gate.report_again()
+        if self.cell.reaches_leader:
+            self._tell_heard(list(self._kept_alive_ms))
 
     def _report(self, connections: Iterable[ClientConnection]) -> None:
         """Tell the leader, if that is another member, that the clients of these connections were heard."""
@@ -303,16 +319,19 @@ class CellMember(Member):
         self._proposal_bytes = NO_PROPOSAL
         self.sessions.grant_all(self._leads_since_ms)
         self._heard_unconnected.clear()  # the grant covers them, and to a later leader they would be news
+        self._kept_alive_ms.clear()
         return [self.new_term(), roster_command(self.tree, wall_ms())]
 
     def leader_changed(self, leader: int, term: int) -> None:
         if leader:
             log.info("Member {leader} leads in term {term}", leader=leader, term=term)
             self._look_for_leader(self.monotonic_ms())
+            self._report_again()
 
     def leader_reached(self) -> None:
-        """CellMachine: whoever was heard lately is told with the next report."""
+        """CellMachine: whoever was heard lately is told with the next report, and who waits for a read at once."""
         self._last_report_ms = min(self._last_report_ms, self.monotonic_ms() - TELL_AGAIN_MS)
+        self._report_again()
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         super().apply_batch(first_index, commands)

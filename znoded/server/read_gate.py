@@ -58,6 +58,10 @@ class ReadGate:
             self._collecting = []
             self.confirm(self._answered)
 
+    def report_again(self) -> None:
+        """Tell the leader once more for whom it is asked: the question is repeated, and the report may be lost."""
+        self._report([connection for connection, _ in self._asked if connection.state is OPEN])
+
     def _answered(self, is_confirmed: bool) -> None:
         if not is_confirmed:
             self._reactor.callLater(RETRY_S, self.confirm, self._answered)
