@@ -13,7 +13,7 @@ from typing import Any
 
 TIMEOUT_S = 5.0
 ANSWER_BYTES_MOST = 1 << 20
-NO_PAGE = "a member that stands alone has no such page, nor has another listener than the admin's"
+NO_PAGE = "this is a member that stands alone, or not an admin listener"
 HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client", "blocks")
 
 #: A proxy that the environment names is not for the operator's own machine.
