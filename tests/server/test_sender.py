@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
+from contextlib import closing, suppress
+from typing import cast
 
 import pytest
 from twisted.internet.protocol import Protocol
@@ -79,3 +81,24 @@ def test_a_transport_that_queues_gets_no_more_than_a_part_at_a_time() -> None:
     assert transport.producer is not None
     transport.producer.pauseProducing()
     assert sender.send_part(DATA, 0) == 0
+
+
+def test_a_broadcast_queues_for_each_what_its_socket_did_not_take() -> None:
+    with closing(Pair()) as gone, closing(Pair()) as full, closing(Pair()) as empty:
+        gone.accepted.shutdown(socket.SHUT_WR)
+        filled_bytes = 0
+        with suppress(BlockingIOError):
+            while True:
+                filled_bytes += full.accepted.send(bytes(PART_BYTES))
+        PlainSender.broadcast([cast(PlainSender, pair.sender) for pair in (gone, full, empty)], DATA)
+        gone.reactor.advance(0)
+        assert gone.transport.disconnected
+        for pair, expected in ((full, bytes(filled_bytes) + DATA), (empty, DATA)):
+            assert pair.sender.blocked
+            pair.client.settimeout(30)
+            received = bytearray()
+            while len(received) < len(expected):
+                pair.transport.doWrite()
+                received += pair.client.recv(1 << 20)
+            assert received == expected
+            assert (pair.resumed, pair.sender.blocked) == (1, False)

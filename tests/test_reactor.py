@@ -1,0 +1,63 @@
+"""The reactor of a member, each in a process of its own."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.server_process import ROOT
+
+CHOICE = """
+import time
+from twisted.scripts.twistd import ServerOptions
+ServerOptions().parseOptions({arguments})
+from znoded.reactor import set_up_reactor
+reactor = set_up_reactor()
+print(type(reactor).__name__, reactor.seconds is time.monotonic, set_up_reactor() is reactor)
+"""
+#: Two sockets that are ready in the same turn: their peers are closed.
+READERS = """
+import os, signal, socket
+from twisted.internet.abstract import FileDescriptor
+from twisted.internet.main import CONNECTION_LOST
+from znoded.reactor import set_up_reactor
+reactor = set_up_reactor()
+class Reader(FileDescriptor):
+    def __init__(self):
+        super().__init__(reactor)
+        self.fileno = socket.socketpair()[0].fileno
+        self.startReading()
+    def doRead(self):
+        print("read")
+        {read}
+    def connectionLost(self, reason):
+        readers.remove(self)
+        if not readers:
+            os.kill(os.getpid(), signal.SIGTERM)
+        raise RuntimeError("planted")
+readers = [Reader(), Reader()]
+{run}
+"""
+
+
+def printed_by(program: str) -> list[str]:
+    ended = subprocess.run(
+        [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
+    )
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout.split()
+
+
+@pytest.mark.parametrize(("options", "name"), [([], "LeanReactor"), (["--reactor=poll"], "PollReactor")])
+def test_it_is_ours_unless_twistd_chose_another(options: list[str], name: str) -> None:
+    assert printed_by(CHOICE.format(arguments=[*options, "znoded"])) == [name, "True", "True"]
+
+
+def test_a_socket_that_an_earlier_one_removed_is_not_served() -> None:
+    assert printed_by(READERS.format(read="reactor.removeAll()", run="reactor.doIteration(None)")) == ["read"]
+
+
+def test_it_outlives_errors_in_connection_lost_and_ends_on_a_signal() -> None:
+    assert printed_by(READERS.format(read="return CONNECTION_LOST", run="reactor.run()")) == ["read", "read"]
