@@ -64,7 +64,8 @@ class Delivery:
                 self._catch_up(command)
             session_id, attach, sequence, error, body = next(applied)
             if watchers:
-                self._notify(tree.zxid, tree.zxid == last_zxid)
+                # Behind an internal command more may follow: a session that expired is closed without being told.
+                self._notify(tree.zxid, tree.zxid == last_zxid and command[OP_OFFSET] != 0xFF)
             events.clear()
             if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
                 continue
@@ -157,17 +158,24 @@ class Delivery:
         No other follows the last one of a batch, to be sent with it: a crowd gets that one at once.
         """
         member = self._member
-        fired = []
+        frame = b""
+        told: list[ClientConnection] = []  # of `frame`, which is queued once it is known whether another follows
         for event_type, path, acl in member.tree.events:
-            if told := member.watches.fire(event_type, path):
-                fired.append((notification_frame(zxid, event_type, path), told if acl is None else _readers(told, acl)))
-        for count, (frame, told) in enumerate(fired, 1):
-            queued = told
-            if ends_batch and count == len(fired) and len(told) >= CROWD_WATCHERS:
-                queued = ClientConnection.notify_idle(told, frame)
-                member.stats.packets_sent += len(told) - len(queued)
-            for watcher in queued:
-                watcher.notify(frame)
+            if watchers := member.watches.fire(event_type, path):
+                self._queue(frame, told)
+                frame = notification_frame(zxid, event_type, path)
+                told = watchers if acl is None else _readers(watchers, acl)
+        if ends_batch and len(told) >= CROWD_WATCHERS:
+            others = ClientConnection.notify_idle(told, frame)
+            member.stats.packets_sent += len(told) - len(others)
+            self._queue(frame, others)
+        elif told:
+            self._queue(frame, told)
+
+    def _queue(self, frame: bytes, watchers: list[ClientConnection]) -> None:
+        for watcher in watchers:
+            watcher.notify(frame)
+            if not watcher.touched:
                 self.flush_later(watcher)
 
     def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
