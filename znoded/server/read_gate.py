@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
+from znoded.zab_raft.cell.crowd import Crowd
 
 if TYPE_CHECKING:
     from znoded.server.pipeline import Pipeline
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 RETRY_S = 0.05
 #: A connection is read from until so much of it waits.
 HELD_BYTES_LIMIT = 256 * 1024
+#: Behind a round for so many connections the next waits a moment for them, but for no more than fill a round.
+CROWD_CONNECTIONS = 16
+FULL_ROUND_CONNECTIONS = 32
 
 
 class ReadGate:
@@ -41,6 +45,7 @@ class ReadGate:
         self._report = report
         self._reactor = reactor
         self._pipeline = pipeline
+        self._readers = Crowd(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, self.ask)
         self._collecting: list[ClientConnection] = []
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []
@@ -51,8 +56,8 @@ class ReadGate:
         self._collecting.append(connection)
 
     def ask(self) -> None:
-        """Begin the next round with all that is held, unless one is under way."""
-        if self._collecting and not self._asked:
+        """Begin the next round with all that is held, unless one is under way or more readers are expected."""
+        if self._collecting and not self._asked and self._readers.has_come(len(self._collecting)):
             self._asked = [(connection, len(connection.kept or b"")) for connection in self._collecting]
             self._report(self._collecting)
             self._collecting = []
@@ -67,6 +72,7 @@ class ReadGate:
             self._reactor.callLater(RETRY_S, self.confirm, self._answered)
             return
         asked, self._asked = self._asked, []
+        self._readers.expect(len(asked) + len(self._collecting))
         confirmed, behind = [], []
         for connection, size_bytes in asked:
             if connection.state is OPEN and connection.kept:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.cell.cell import Cell
-from znoded.zab_raft.cell.proposals import BUSY_ENTRIES, FULL_BATCH_COMMANDS
+from znoded.zab_raft.cell.gathering import BUSY_ENTRIES, FULL_BATCH_COMMANDS
 from znoded.zab_raft.core.messages import AppendRequest
 
 #: Enough for all that is under way to arrive and be answered.

@@ -18,6 +18,7 @@ from twisted.python.threadpool import ThreadPool
 
 from znoded.zab_raft.cell.candidacy import Candidacy
 from znoded.zab_raft.cell.directory import CellDirectory
+from znoded.zab_raft.cell.gathering import Gathering
 from znoded.zab_raft.cell.log import Readies, Restart
 from znoded.zab_raft.cell.machine import CellMachine
 from znoded.zab_raft.cell.membership import promotion, synced
@@ -118,6 +119,7 @@ class CellDriver:
         self._candidacy = Candidacy(reactor, self._stand)
         self._retention = Retention(options.log_tail_bytes)
         self._proposals = Proposals(machine, self._synced)
+        self._gathering = Gathering(reactor, self._wake)
         self._reads = ReadBarrier()
         self._told_leader = (NOBODY, 0)
         self._arrival: Arrival | None = None
@@ -206,7 +208,7 @@ class CellDriver:
     def _do_turn(self, node: Node) -> None:
         self._look_at_leader(node)
         self._proposals.hand_over(node, self._peers.send)
-        if self._proposals.are_due(node):
+        if self._gathering.is_over(node, self._proposals.waiting_count):
             self._proposals.propose(node)
         self._reads.ask(node)
         self._take_readies(node)

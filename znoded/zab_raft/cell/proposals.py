@@ -18,11 +18,6 @@ from znoded.zab_raft.replica import BATCH_BYTES_LIMIT
 
 Send = Callable[[int, FrameKind, FrameRecord], bool]
 
-#: A leader with so many entries that are not committed is busy. With fewer, no write waits for another.
-BUSY_ENTRIES = 8
-#: So many are worth a batch of their own, however much is under way.
-FULL_BATCH_COMMANDS = 128
-
 
 class Proposals:
     """`own` is what was proposed here; what waits for the core is only there while this member leads.
@@ -37,6 +32,11 @@ class Proposals:
         self._waiting: deque[Proposal] = deque()
         self._leads_in_term = 0
         self._change_waits = False
+
+    @property
+    def waiting_count(self) -> int:
+        """How many wait for the core."""
+        return len(self._waiting)
 
     def leads(self, node: Node) -> bool:
         """This member leads, and everything of earlier terms is applied here."""
@@ -77,14 +77,6 @@ class Proposals:
             for kind, record in _frames(node.term, self.own.take()):
                 if not send(node.leader, kind, record):
                     return
-
-    def are_due(self, node: Node) -> bool:
-        """Whether to `propose` now. A leader gathers while it is busy, until a batch is full.
-
-        Each batch costs every member a sync and several messages, whatever is in it (Nagle's rule, RFC 896).
-        """
-        count = len(self._waiting)
-        return count > 0 and (count >= FULL_BATCH_COMMANDS or node.last_index - node.committed_index < BUSY_ENTRIES)
 
     def propose(self, node: Node) -> None:
         """Propose in order; what the core does not take now, it may take the next time."""

@@ -1,0 +1,38 @@
+"""When a leader proposes what waits: each batch costs every member a sync and several messages, whatever is in it.
+
+A busy leader gathers while much is under way (Nagle's rule, RFC 896), and behind the commit of a crowd's writes for a
+moment more. One that is not busy lets nothing wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.zab_raft.cell.crowd import Crowd
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.log_thread import Reactor
+
+#: A leader with so many entries that are not committed is busy.
+BUSY_ENTRIES = 8
+#: So many are worth a batch of their own, whatever else is under way or expected.
+FULL_BATCH_COMMANDS = 128
+#: So many, just committed or waiting, are a crowd.
+CROWD_COMMANDS = 32
+
+
+class Gathering:
+    """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended."""
+
+    def __init__(self, reactor: Reactor, wake: Callable[[], None]) -> None:
+        self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, wake)
+        self._committed_index = 0
+
+    def is_over(self, node: Node, waiting: int) -> bool:
+        """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn."""
+        if committed := node.committed_index - self._committed_index:
+            self._committed_index += committed
+            if node.leader == node.id:
+                self._writers.expect(committed + waiting)
+        if not waiting or not self._writers.has_come(waiting):
+            return False
+        return waiting >= FULL_BATCH_COMMANDS or node.last_index - self._committed_index < BUSY_ENTRIES
