@@ -20,6 +20,7 @@ from znoded.server.figures import Figures
 from znoded.server.handshake import Handshake
 from znoded.server.housekeeping import Housekeeping
 from znoded.server.listeners import Listeners
+from znoded.server.moderation import Moderation
 from znoded.server.open_files import grow_table, room_for_connections
 from znoded.server.pipeline import Pipeline
 from znoded.server.polling import SocketPoller
@@ -129,7 +130,7 @@ class Member:
         self.turns = Turns(reactor)
         self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms())
         self.pipeline = Pipeline(self)
-        self.poller = SocketPoller(reactor, self.pipeline.serve)
+        self.poller = SocketPoller(reactor, Moderation(self.pipeline.serve, self._has_answered_all).serve)
         self.handshake = Handshake(self)
         self.delivery = Delivery(self)
         self.replica = make_replica(reactor, storage_options(config), self, self._fatal)
@@ -281,6 +282,9 @@ class Member:
     def outstanding(self) -> int:
         """Writes proposed and not applied yet."""
         return self.replica.outstanding
+
+    def _has_answered_all(self) -> bool:
+        return not self.outstanding and (self.gate is None or self.gate.is_empty)
 
     def take_changes(self) -> Any:
         """StateMachine: what changed since the last checkpoint."""

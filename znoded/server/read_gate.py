@@ -50,6 +50,11 @@ class ReadGate:
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no connection waits here."""
+        return not self._collecting and not self._asked
+
     def hold(self, connection: ClientConnection, data: bytes) -> None:
         """Have `data`, and what the connection sends behind it, served when it is confirmed. `ask` has to follow."""
         connection.keep(data, UNTIL_CONFIRMED)
