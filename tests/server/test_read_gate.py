@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from tests.server.harness import Client, House, close, get_data, ping
-from znoded.server.read_gate import ReadGate
+from znoded.server.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, ReadGate
+from znoded.zab_raft.cell.crowd import PATIENCE_PER_REQUEST_S
 
 
 class GatedHouse(House):
@@ -100,3 +101,48 @@ def test_nothing_is_kept_for_a_connection_that_has_ended(house: GatedHouse, clie
     assert client.connection.has_ended
     client.send(b"j" * 1_000_000)
     assert not client.connection.kept
+
+
+def just_answered(house: GatedHouse, count: int) -> list[Client]:
+    """So many clients, whose reads were confirmed in one round."""
+    clients = [house.client() for _ in range(count)]
+    house.member.pipeline.serve([(each.connection, get_data(1, b"/")) for each in clients])
+    house.confirm()
+    assert [each.replies() for each in clients] == [[(1, 0)]] * count
+    return clients
+
+
+@pytest.mark.parametrize(
+    ("answered", "expected"),
+    [
+        (CROWD_CONNECTIONS - 1, 1),
+        (CROWD_CONNECTIONS, CROWD_CONNECTIONS * 7 // 8),
+        (FULL_ROUND_CONNECTIONS + 8, FULL_ROUND_CONNECTIONS),
+    ],
+)
+def test_a_round_waits_until_most_of_a_crowd_is_back(house: GatedHouse, answered: int, expected: int) -> None:
+    back = just_answered(house, answered)[:expected]
+    for each in back:
+        assert house.rounds == []
+        each.send(get_data(2, b"/"))
+    house.confirm()
+    assert [each.replies() for each in back] == [[(2, 0)]] * expected
+
+
+def test_a_read_whose_crowd_stays_away_gets_a_round_of_its_own(house: GatedHouse) -> None:
+    client = just_answered(house, CROWD_CONNECTIONS)[0]
+    client.send(get_data(2, b"/"))
+    assert house.rounds == []
+    house.clock.advance(CROWD_CONNECTIONS * PATIENCE_PER_REQUEST_S)
+    assert client.replies() == []
+    house.confirm()
+    assert client.replies() == [(2, 0)]
+
+
+def test_a_member_has_not_answered_all_while_a_read_or_a_write_waits(house: GatedHouse, client: Client) -> None:
+    """So it does not rest then."""
+    for request, let_through in ((get_data(1, b"/"), house.confirm), (close(2), house.replica.commit)):
+        client.send(request)
+        assert not house.member._has_answered_all()
+        let_through()
+        assert house.member._has_answered_all()

@@ -1,13 +1,16 @@
-"""A busy leader gathers proposals into one batch; nothing else waits, and nothing waits for a tick."""
+"""A leader gathers proposals while it is busy or expects a crowd; nothing waits for a tick."""
 
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
 
 import pytest
 
 from tests.zab_raft.cell.cell import Cell
-from znoded.zab_raft.cell.gathering import BUSY_ENTRIES, FULL_BATCH_COMMANDS
+from tests.zab_raft.cell.journal import change_command
+from znoded.zab_raft.cell import crowd
+from znoded.zab_raft.cell.gathering import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
 from znoded.zab_raft.core.messages import AppendRequest
 
 #: Enough for all that is under way to arrive and be answered.
@@ -70,3 +73,58 @@ def test_what_goes_ahead_of_reads_neither_waits_nor_overtakes(quick_path: Path) 
     assert cell[1].replica.propose_ahead_of_reads([b"end 1 "])
     cell.run(MOMENT_S)
     assert batches(cell) == [gathered, [b"end 1 "]]
+
+
+def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, count: int) -> Cell:
+    """Member 1 has committed so many at once. It is patient for a moment for each that it expects."""
+    cell = with_uncommitted(path, count)
+    monkeypatch.setattr(crowd, "PATIENCE_PER_REQUEST_S", MOMENT_S)
+    cell[2].log_thread.release()
+    cell.run_until(lambda: cell[1].replica.applied_index == cell[1].replica.last_index, MOMENT_S)
+    return cell
+
+
+@pytest.mark.parametrize(
+    ("committed", "expected"),
+    [
+        (CROWD_COMMANDS - 1, 1),
+        (CROWD_COMMANDS, CROWD_COMMANDS * 7 // 8),
+        (2 * FULL_BATCH_COMMANDS, FULL_BATCH_COMMANDS),
+    ],
+)
+def test_a_leader_waits_until_most_of_a_crowd_is_back(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch, committed: int, expected: int
+) -> None:
+    cell = just_committed(quick_path, monkeypatch, committed)
+    gathered = propose(cell, 1, expected - 1)
+    assert batches(cell) == []
+    gathered += propose(cell, 2)
+    assert batches(cell) == [gathered]
+
+
+def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cell = just_committed(quick_path, monkeypatch, CROWD_COMMANDS)
+    gathered = propose(cell, 1)
+    assert batches(cell) == []
+    cell.run(CROWD_COMMANDS * MOMENT_S)
+    assert batches(cell) == [gathered]
+
+
+@pytest.mark.xfail(strict=True, reason="the leader wakes itself until it gives up on the crowd")
+def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cell = with_uncommitted(quick_path, 0)
+    replica = cell[1].replica
+    cell.propose(1, CROWD_COMMANDS)
+    assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
+    cell.run(MOMENT_S)
+    turn, turns = replica._turn, itertools.count()
+
+    def counted_turn() -> None:
+        assert next(turns) < 100, "it spins"
+        turn()
+
+    monkeypatch.setattr(replica, "_turn", counted_turn)
+    cell[2].log_thread.release()
+    cell.run_until(lambda: not replica.outstanding, 2 * MOMENT_S)

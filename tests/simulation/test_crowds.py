@@ -1,0 +1,29 @@
+"""Simulated cells in which two are a crowd: their few clients hardly ever make a real one."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.simulation import run
+from znoded.server import read_gate
+from znoded.zab_raft.cell import crowd, gathering
+
+
+def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
+    has_come = crowd.Crowd.has_come
+    waited: set[int] = set()  # writers and readers, told apart by how many are waited for at most
+
+    def noting_waits(self: crowd.Crowd, waiting: int) -> bool:
+        if not (answer := has_come(self, waiting)):
+            waited.add(self._most)
+        return answer
+
+    monkeypatch.setattr(crowd.Crowd, "has_come", noting_waits)
+    monkeypatch.setattr(crowd, "EXPECTED_SHARE", 1)
+    monkeypatch.setattr(crowd, "PATIENCE_PER_REQUEST_S", 0.002)
+    monkeypatch.setattr(gathering, "BUSY_ENTRIES", 2)
+    monkeypatch.setattr(gathering, "CROWD_COMMANDS", 2)
+    monkeypatch.setattr(read_gate, "CROWD_CONNECTIONS", 2)
+    for seed in (15, 18, 20, 25, 26):
+        run(seed)
+    assert waited == {gathering.FULL_BATCH_COMMANDS, read_gate.FULL_ROUND_CONNECTIONS}
