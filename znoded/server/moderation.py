@@ -27,7 +27,7 @@ class Moderation:
     """Stands between the poller and the pipeline of one member."""
 
     def __init__(self, serve: Callable[[Received], None], has_answered_all: Callable[[], bool]) -> None:
-        """`has_answered_all` tells that no request waits for the disk or for another member."""
+        """`has_answered_all` tells that no write and no read of this member's connections waits."""
         self._serve = serve
         self._has_answered_all = has_answered_all
         self._heard: set[int] = set()  # by identity, so that none is kept that has ended

@@ -110,7 +110,6 @@ def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypat
     assert batches(cell) == [gathered]
 
 
-@pytest.mark.xfail(strict=True, reason="the leader wakes itself until it gives up on the crowd")
 def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -208,7 +208,7 @@ class CellDriver:
     def _do_turn(self, node: Node) -> None:
         self._look_at_leader(node)
         self._proposals.hand_over(node, self._peers.send)
-        if self._gathering.is_over(node, self._proposals.waiting_count):
+        if self._gathering.is_over(node, self._proposals.waiting_count) or self._proposals.may_go_on(node):
             self._proposals.propose(node)
         self._reads.ask(node)
         self._take_readies(node)

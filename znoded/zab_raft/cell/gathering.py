@@ -1,7 +1,7 @@
 """When a leader proposes what waits: each batch costs every member a sync and several messages, whatever is in it.
 
 A busy leader gathers while much is under way (Nagle's rule, RFC 896), and behind the commit of a crowd's writes for a
-moment more. One that is not busy lets nothing wait.
+moment more. One that is not busy and expects no crowd lets nothing wait.
 """
 
 from __future__ import annotations
