@@ -24,6 +24,6 @@ def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(gathering, "BUSY_ENTRIES", 2)
     monkeypatch.setattr(gathering, "CROWD_COMMANDS", 2)
     monkeypatch.setattr(read_gate, "CROWD_CONNECTIONS", 2)
-    for seed in (15, 18, 20, 25, 26):
+    for seed in (15, 18, 20, 21, 23, 25, 26):
         run(seed)
     assert waited == {gathering.FULL_BATCH_COMMANDS, read_gate.FULL_ROUND_CONNECTIONS}
