@@ -192,6 +192,8 @@ class CellMember(Member):
         self._kept_alive_ms[live.session_id] = live.heard_ms
         if self.cell.reaches_leader:
             self._tell_heard([live.session_id])  # before it confirms the read of whoever was heard
+        else:
+            self._heard_unconnected.add(live.session_id)
 
     def connection_lost(self, connection: ClientConnection) -> None:
         """A client's connection is gone: what was heard by it since the last report is still to be told."""
