@@ -38,6 +38,8 @@ final class CacheChecks {
             events.clear();
             client.create().forPath("/caches/curator/a/deep", "2".getBytes());
             client.setData().forPath("/caches/curator/a", "3".getBytes());
+            // The cache reads a node when it hears of it: one that is gone by then makes no event.
+            Checks.eventuallyEqual(2, events::size, "events before the delete");
             client.delete().forPath("/caches/curator/a/deep");
             Checks.eventuallyEqual(3, events::size, "events");
             Checks.that(events.contains("created /caches/curator/a/deep"), "the create is seen: " + events);
