@@ -19,7 +19,6 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import count
 from struct import Struct
 from typing import NamedTuple
@@ -27,6 +26,7 @@ from typing import NamedTuple
 from crc32c import crc32c
 
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
+from znoded.zab_raft.entry_columns import columns_layout, split_entries
 from znoded.zab_raft.errors import LogDamaged
 
 MAGIC = b"znodelog"
@@ -122,9 +122,7 @@ def encode_payload(first_index: int, hard_state: HardState, commands: Sequence[b
 
 def encode_entries(first_index: int, hard_state: HardState, entries: Sequence[Entry]) -> bytes:
     """The same for entries of any terms and kinds; `first_index` is where the next entry belongs if there are none."""
-    _, terms, kinds, data = zip(*entries, strict=True) if entries else ((), (), (), ())
-    columns = _columns(len(entries)).pack(*terms, *kinds, *map(len, data))
-    return _payload(first_index, hard_state, columns, data)
+    return _payload(first_index, hard_state, *split_entries(entries))
 
 
 def _payload(first_index: int, hard_state: HardState, columns: bytes, data: Sequence[bytes]) -> bytes:
@@ -133,12 +131,6 @@ def _payload(first_index: int, hard_state: HardState, columns: bytes, data: Sequ
     body = _BODY.pack(body_bytes, first_index, *hard_state)
     padding = bytes(-(RECORD_BYTES + body_bytes) % ALIGNMENT_BYTES)
     return b"".join((body, _COUNT.pack(len(data)), columns, joined, padding))
-
-
-@lru_cache(256)
-def _columns(number: int) -> Struct:
-    """The heads of so many entries, column by column: one call packs a batch."""
-    return Struct(f">{number}Q{number}B{number}I")
 
 
 def record_prefix(salt: int, payload: bytes) -> bytes:
@@ -207,7 +199,7 @@ class SegmentReader:
 
     def _entries(self, payload: bytes, record_offset: int) -> tuple[tuple[int, ...], tuple[int, ...], list[bytes]]:
         (number,) = _COUNT.unpack_from(payload, _BODY.size)
-        columns = _columns(number)
+        columns = columns_layout(number)
         heads = columns.unpack_from(payload, _BODY.size + _COUNT.size)
         terms, kinds, lengths = heads[:number], heads[number : 2 * number], heads[2 * number :]
         for kind in set(kinds) - KINDS:

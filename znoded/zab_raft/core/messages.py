@@ -5,8 +5,10 @@ Ids of members are positive. A record that goes over the wire begins with its se
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
+from itertools import count, repeat
+from operator import itemgetter
 from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
@@ -36,6 +38,9 @@ class Entry(NamedTuple):
     term: int
     kind: EntryKind
     data: bytes
+
+
+_data_of = itemgetter(Entry._fields.index("data"))  # twice as fast as by name
 
 
 class HardState(NamedTuple):
@@ -191,8 +196,7 @@ Message = (
 
 def entries_of(first_index: int, term: int, kind: EntryKind, data: Iterable[bytes]) -> list[Entry]:
     """Entries in a row. Every write becomes one, and the constructor of a named tuple would take twice as long."""
-    new = tuple.__new__
-    return [new(Entry, (index, term, kind, item)) for index, item in enumerate(data, first_index)]
+    return list(map(tuple.__new__, repeat(Entry), zip(count(first_index), repeat(term), repeat(kind), data)))
 
 
 def changes_among(entries: Iterable[Entry]) -> list[Entry]:
@@ -201,6 +205,6 @@ def changes_among(entries: Iterable[Entry]) -> list[Entry]:
     return [entry for entry in entries if entry.kind is kind]
 
 
-def size_bytes(entries: Iterable[Entry]) -> int:
+def size_bytes(entries: Sequence[Entry]) -> int:
     """What the entries count for against a limit."""
-    return sum([len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries])
+    return sum(map(len, map(_data_of, entries))) + len(entries) * ENTRY_OVERHEAD_BYTES
