@@ -78,6 +78,9 @@ class TreeMachine:
     def leader_reached(self) -> None:
         """Nobody told it anything."""
 
+    def work_ahead(self) -> None:
+        """Nothing is in a hurry."""
+
     def told(self, member: int, payload: bytes) -> None:
         """Nobody tells anything."""
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.simulation.simulation import run
 from znoded.server import read_gate
-from znoded.zab_raft.cell import crowd, gathering
+from znoded.zab_raft.cell import crowd, driver, gathering
 
 
 def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -23,6 +23,7 @@ def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(crowd, "PATIENCE_PER_REQUEST_S", 0.002)
     monkeypatch.setattr(gathering, "BUSY_ENTRIES", 2)
     monkeypatch.setattr(gathering, "CROWD_COMMANDS", 2)
+    monkeypatch.setattr(driver, "CROWD_COMMANDS", 2)
     monkeypatch.setattr(read_gate, "CROWD_CONNECTIONS", 2)
     for seed in (15, 18, 20, 21, 23, 25, 26):
         run(seed)

@@ -70,6 +70,10 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         self.client.set(path, data)
         self.remember()
 
+    @rule()
+    def pack_ahead(self) -> None:
+        self.house.tree.history.pack_ahead()
+
     @rule(path=paths)
     def delete_one(self, path: bytes) -> None:
         self.client.delete(path)

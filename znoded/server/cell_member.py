@@ -339,9 +339,13 @@ class CellMember(Member):
         super().apply_batch(first_index, commands)
         if self.cell.leads:
             _, least, most = self._proposal_bytes
-            smallest = min(map(len, commands))
-            least = smallest if least < 0 else min(least, smallest)
-            self._proposal_bytes = (len(commands[-1]), least, max(most, max(map(len, commands))))
+            sizes = set(map(len, commands))
+            least = min(sizes) if least < 0 else min(least, *sizes)
+            self._proposal_bytes = (len(commands[-1]), least, max(most, *sizes))
+
+    def work_ahead(self) -> None:
+        """CellMachine: to pack the history is a fifth of what it takes to apply a write."""
+        self.tree.history.pack_ahead()
 
     @staticmethod
     def read_ahead(read_table: ReadTable) -> ReadTable:

@@ -40,8 +40,10 @@ from znoded.tree.tables import Changed
 TAIL = b"history_tail"
 
 #: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
-BLOCK_CHANGES = 256
-BLOCK_BYTES = 64 * 1024
+BLOCK_CHANGES = 512
+BLOCK_BYTES = 128 * 1024
+#: So much of a block is worth packing when there is time to spare.
+AHEAD_SHARE = 1 / 5
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
@@ -135,6 +137,11 @@ class HistoryLog:
         while newest and newest[-1][0] == revision:
             _, _, _, path, before, node, _, _ = newest.pop()
             self._newest_bytes -= len(path) + len(before) + len(node)
+
+    def pack_ahead(self) -> None:
+        """Pack the newest changes now, unless they are few, so that `add` need not soon. Only between two revisions."""
+        if self._newest_bytes >= BLOCK_BYTES * AHEAD_SHARE or len(self._newest) >= self.block_changes * AHEAD_SHARE:
+            self._close_newest()
 
     def _close_newest(self) -> None:
         """Pack the newest changes."""

@@ -43,6 +43,7 @@ class CellJournal:
         self.told_by: list[tuple[int, bytes]] = []
         self.loads = 0
         self.reached = 0
+        self.worked_ahead = 0
         self._configuration = configuration
         self._founding_roster = Roster()
         self._roster: Roster | None = None
@@ -109,6 +110,9 @@ class CellJournal:
 
     def leader_reached(self) -> None:
         self.reached += 1
+
+    def work_ahead(self) -> None:
+        self.worked_ahead += 1
 
     def told(self, member: int, payload: bytes) -> None:
         self.told_by.append((member, payload))

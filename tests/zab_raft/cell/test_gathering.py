@@ -59,6 +59,19 @@ def test_a_leader_that_is_not_busy_does_not_wait(quick_path: Path, uncommitted: 
     assert batches(cell) == [commands]
 
 
+@pytest.mark.parametrize(("count", "times"), [(CROWD_COMMANDS - 1, 0), (CROWD_COMMANDS, 1)])
+def test_machines_work_ahead_while_the_disk_has_a_crowds_writes(quick_path: Path, count: int, times: int) -> None:
+    cell = with_uncommitted(quick_path, count)
+    assert [each.journal.worked_ahead for each in cell.running] == [times] * 3
+
+
+def test_a_member_that_failed_works_ahead_no_more(quick_path: Path) -> None:
+    member = with_uncommitted(quick_path, 0)[1]
+    member.replica._failed = True
+    member.replica._use_disk_time()
+    assert member.journal.worked_ahead == 0
+
+
 def test_a_full_batch_does_not_wait(quick_path: Path) -> None:
     cell = with_uncommitted(quick_path, BUSY_ENTRIES)
     gathered = propose(cell, 1, FULL_BATCH_COMMANDS - 1)

@@ -18,7 +18,7 @@ from twisted.python.threadpool import ThreadPool
 
 from znoded.zab_raft.cell.candidacy import Candidacy
 from znoded.zab_raft.cell.directory import CellDirectory
-from znoded.zab_raft.cell.gathering import Gathering
+from znoded.zab_raft.cell.gathering import CROWD_COMMANDS, Gathering
 from znoded.zab_raft.cell.log import Readies, Restart
 from znoded.zab_raft.cell.machine import CellMachine
 from znoded.zab_raft.cell.membership import promotion, synced
@@ -273,6 +273,8 @@ class CellDriver:
             self._send(message)
         if ready.must_store:
             self._write_queue.add(ready)
+        if len(ready.entries) >= CROWD_COMMANDS:
+            self._reactor.callLater(0, self._use_disk_time)  # not at once: the log thread has to get going first
         if ready.committed:
             self._apply(node, ready.committed)
         if ready.reads:
@@ -285,6 +287,11 @@ class CellDriver:
             self._send_snapshot(message)
         elif not self._peers.send(message.to, FrameKind.RAFT, message) and isinstance(message, AppendRequest):
             self._running.unreachable(message.to)
+
+    def _use_disk_time(self) -> None:
+        """A crowd waits for the disk, so that little else is to be done."""
+        if not self._failed:
+            self._guarded(self._machine.work_ahead)
 
     def _written(self, batch: Batch) -> None:
         """A write is durable."""

@@ -52,6 +52,9 @@ class CellMachine(StateMachine, Protocol):
     def leader_reached(self) -> None:
         """There is a way to the leader again: what it was told last may be lost."""
 
+    def work_ahead(self) -> None:
+        """There is a moment to spare: do what would else be done in `apply_batch`, while clients wait for it."""
+
     def told(self, member: int, payload: bytes) -> None:
         """At the leader: a member told this with `tell_leader`."""
 
