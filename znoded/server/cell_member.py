@@ -344,7 +344,7 @@ class CellMember(Member):
             self._proposal_bytes = (len(commands[-1]), least, max(most, *sizes))
 
     def work_ahead(self) -> None:
-        """CellMachine: to pack the history is a fifth of what it takes to apply a write."""
+        """CellMachine: pack the history, which is a fifth of the cost of applying a write."""
         self.tree.history.pack_ahead()
 
     @staticmethod

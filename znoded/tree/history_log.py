@@ -40,6 +40,7 @@ from znoded.tree.tables import Changed
 TAIL = b"history_tail"
 
 #: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
+#: More than a crowd writes in one batch, so that `pack_ahead` mostly comes first.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
 #: So much of a block is worth packing when there is time to spare.
@@ -139,7 +140,10 @@ class HistoryLog:
             self._newest_bytes -= len(path) + len(before) + len(node)
 
     def pack_ahead(self) -> None:
-        """Pack the newest changes now, unless they are few, so that `add` need not soon. Only between two revisions."""
+        """Pack the newest changes now, unless they are few, so that `add` need not soon.
+
+        Only between two revisions: `forget` cannot take back what is packed.
+        """
         if self._newest_bytes >= BLOCK_BYTES * AHEAD_SHARE or len(self._newest) >= self.block_changes * AHEAD_SHARE:
             self._close_newest()
 

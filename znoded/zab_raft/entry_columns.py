@@ -1,6 +1,6 @@
 """What stands before the bytes of entries in a row, in the log as on the wire: their terms, kinds and lengths.
 
-Each is a column of big-endian numbers without sign, of eight bytes, one and four, so that it is packed as a whole.
+Each is a column that is packed as a whole, unsigned and big-endian: 8 bytes a term, 1 a kind, 4 a length.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from znoded.zab_raft.core.messages import Entry
 _TERM = Struct(">Q")
 
 
-def split_entries(entries: Sequence[Entry]) -> tuple[bytes, Sequence[bytes]]:
+def columns_and_data(entries: Sequence[Entry]) -> tuple[bytes, Sequence[bytes]]:
     """The packed columns of these entries, and the data of each."""
     if not entries:
         return b"", ()

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from crc32c import crc32c
 
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
-from znoded.zab_raft.entry_columns import columns_layout, split_entries
+from znoded.zab_raft.entry_columns import columns_and_data, columns_layout, lengths_layout
 from znoded.zab_raft.errors import LogDamaged
 
 MAGIC = b"znodelog"
@@ -116,13 +116,13 @@ def encode_payload(first_index: int, hard_state: HardState, commands: Sequence[b
     """The part of a record that does not depend on its segment; the commands are entries of the hard state's term."""
     number = len(commands)
     terms, kinds = hard_state.term.to_bytes(8) * number, bytes([COMMAND]) * number
-    columns = terms + kinds + Struct(f">{number}I").pack(*map(len, commands))
+    columns = terms + kinds + lengths_layout(number).pack(*map(len, commands))
     return _payload(first_index, hard_state, columns, commands)
 
 
 def encode_entries(first_index: int, hard_state: HardState, entries: Sequence[Entry]) -> bytes:
     """The same for entries of any terms and kinds; `first_index` is where the next entry belongs if there are none."""
-    return _payload(first_index, hard_state, *split_entries(entries))
+    return _payload(first_index, hard_state, *columns_and_data(entries))
 
 
 def _payload(first_index: int, hard_state: HardState, columns: bytes, data: Sequence[bytes]) -> bytes:

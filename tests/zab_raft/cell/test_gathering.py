@@ -68,7 +68,7 @@ def test_machines_work_ahead_while_the_disk_has_a_crowds_writes(quick_path: Path
 def test_a_member_that_failed_works_ahead_no_more(quick_path: Path) -> None:
     member = with_uncommitted(quick_path, 0)[1]
     member.replica._failed = True
-    member.replica._use_disk_time()
+    member.replica._work_ahead()
     assert member.journal.worked_ahead == 0
 
 

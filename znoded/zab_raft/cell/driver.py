@@ -274,7 +274,7 @@ class CellDriver:
         if ready.must_store:
             self._write_queue.add(ready)
         if len(ready.entries) >= CROWD_COMMANDS:
-            self._reactor.callLater(0, self._use_disk_time)  # not at once: the log thread has to get going first
+            self._reactor.callLater(0, self._work_ahead)  # not at once: the log thread has to get going first
         if ready.committed:
             self._apply(node, ready.committed)
         if ready.reads:
@@ -288,7 +288,7 @@ class CellDriver:
         elif not self._peers.send(message.to, FrameKind.RAFT, message) and isinstance(message, AppendRequest):
             self._running.unreachable(message.to)
 
-    def _use_disk_time(self) -> None:
+    def _work_ahead(self) -> None:
         """A crowd waits for the disk, so that little else is to be done."""
         if not self._failed:
             self._guarded(self._machine.work_ahead)

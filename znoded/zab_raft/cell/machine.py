@@ -53,7 +53,7 @@ class CellMachine(StateMachine, Protocol):
         """There is a way to the leader again: what it was told last may be lost."""
 
     def work_ahead(self) -> None:
-        """There is a moment to spare: do what would else be done in `apply_batch`, while clients wait for it."""
+        """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
 
     def told(self, member: int, payload: bytes) -> None:
         """At the leader: a member told this with `tell_leader`."""

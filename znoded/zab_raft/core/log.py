@@ -160,9 +160,10 @@ class RaftLog:
 
 
 def _limited(entries: list[Entry], most_bytes: int) -> list[Entry]:
-    if size_bytes(entries) <= most_bytes:
-        return entries  # the usual case, told in a third of the time
-    count = 0
-    while (most_bytes := most_bytes - len(entries[count].data) - ENTRY_OVERHEAD_BYTES) >= 0:
-        count += 1
-    return entries[: max(count, 1)]
+    if size_bytes(entries) > most_bytes:  # seldom, and to ask so takes a third of the time of the loop
+        total_bytes = 0
+        for count, entry in enumerate(entries):
+            total_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
+            if total_bytes > most_bytes and count:
+                return entries[:count]
+    return entries

@@ -33,7 +33,7 @@ from znoded.zab_raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from znoded.zab_raft.entry_columns import columns_layout, lengths_layout, split_entries
+from znoded.zab_raft.entry_columns import columns_and_data, columns_layout, lengths_layout
 
 #: No frame, without its length, is longer.
 FRAME_BYTES_LIMIT = 16 << 20
@@ -112,7 +112,7 @@ def _encode_message(message: Message) -> list[bytes]:
 
 def _encode_append(code: bytes, message: AppendRequest) -> list[bytes]:
     sender, to, term, previous_index, previous_term, entries, commit = message
-    columns, data = split_entries(entries)
+    columns, data = columns_and_data(entries)
     return [code, _APPEND.pack(sender, to, term, previous_index, previous_term, commit, len(entries)), columns, *data]
 
 
