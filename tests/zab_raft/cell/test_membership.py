@@ -144,7 +144,7 @@ class TestStatuses:
             (2, "voter", "voter", False, 10, ""),
             (4, "voter", "joining", False, 2000, "catches up: 2000 entries behind"),
             (5, "learner", "learner", False, 9000, "takes a snapshot"),
-            (6, "voter", "joining", False, 9000,
+            (6, "voter", "joining", False, None,
              "not connected: it becomes a voter once it is there and has caught up"),
             (3, "voter", "leaving", False, 0,
              "the change ends when a majority of the voters before it and of those after it have stored it"),

@@ -177,3 +177,15 @@ def test_what_an_operator_sees(quick_path: Path) -> None:
     assert seen[3].lag_entries == 5
     assert seen[3].blocks == "not connected"
     assert [each.match_index for each in cell[2].replica.members()] == [None] * 3
+
+
+def test_a_new_leader_does_not_know_the_lag_of_a_member_that_died_before(quick_path: Path) -> None:
+    cell = Cell(quick_path).start()
+    cell.settle()
+    cell.write(1, 5)
+    cell[1].kill()
+    cell.run_until(lambda: any(cell[number].replica.members()[number - 1].leads for number in (2, 3)))
+    cell.write(2)
+    for number in (2, 3):
+        dead = cell[number].replica.members()[0]
+        assert (dead.match_index, dead.lag_entries, dead.blocks) == (None, None, "not connected")

@@ -54,8 +54,9 @@ def synced(progress: Mapping[int, Progress], committed_index: int, connected: Ca
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One member as an operator sees it. `match_index` and `lag_entries` are known at the leader only.
+    """One member as an operator sees it.
 
+    `match_index` and `lag_entries` are known at the leader only, and not of a member that is away since its election.
     `phase` says how far it is on its way to its role, `blocks` what it, or a change that waits for it, lacks; empty if
     nothing.
     """
@@ -87,6 +88,8 @@ def statuses(
     """
     leaving = {raft_id: roster.former[raft_id] for raft_id in configuration.members & roster.former.keys()}
     listed = sorted(roster.members.items(), key=lambda item: item[1].number)
+    # A leader begins with a match of 0 for everybody, which says nothing of a member that is not there to answer.
+    known = {raft_id: each for raft_id, each in progress.items() if each.match_index or connected(raft_id)}
     return [
         MemberStatus(
             number=member.number,
@@ -97,9 +100,9 @@ def statuses(
             client=member.client,
             leads=raft_id == leader,
             connected=connected(raft_id),
-            match_index=progress[raft_id].match_index if raft_id in progress else None,
-            lag_entries=_lag(progress[raft_id], committed_index) if raft_id in progress else None,
-            blocks=_blocks(phase, connected(raft_id), progress.get(raft_id), committed_index),
+            match_index=known[raft_id].match_index if raft_id in known else None,
+            lag_entries=_lag(known[raft_id], committed_index) if raft_id in known else None,
+            blocks=_blocks(phase, connected(raft_id), known.get(raft_id), committed_index),
         )
         for raft_id, member in (*listed, *leaving.items())
     ]
