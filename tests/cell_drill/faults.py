@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Awaitable, Callable
 
 from tests.cell_drill.cell import DrillCell
@@ -12,6 +13,7 @@ from tests.cell_drill.network import Cut
 DOWN_S = (0.3, 2.0)
 PAUSED_S = 5.0
 CUT_S = (1.0, 4.0)
+LOOK_INTERVAL_S = 0.02
 Fault = Callable[[DrillCell], Awaitable[str]]
 """Does it, undoes it, and tells what it was."""
 
@@ -46,6 +48,17 @@ async def cut(cell: DrillCell) -> str:
     inwards = [(other, leader.number) for other in others] if ways != "outwards" else []
     cell.network.cut(outwards + inwards, how)
     cut_s = random.uniform(*CUT_S)
-    await asyncio.sleep(cut_s)
+    succession, _ = await asyncio.gather(_succession(cell, others, cut_s), asyncio.sleep(cut_s))
     cell.network.heal()
-    return f"member {leader.number} cut off {ways} for {cut_s:.1f} s, {how.value}"
+    return f"member {leader.number} cut off {ways} for {cut_s:.1f} s, {how.value}, {succession}"
+
+
+async def _succession(cell: DrillCell, others: list[int], patience_s: float) -> str:
+    """Tells how soon one of `others` leads. The write gap does not: all writers may be with the one that is cut off."""
+    began_s = time.monotonic()
+    while time.monotonic() - began_s < patience_s:
+        for number in others:
+            if await asyncio.to_thread(cell.members[number].mode) == "leader":
+                return f"member {number} leads after {time.monotonic() - began_s:.3f} s"
+        await asyncio.sleep(LOOK_INTERVAL_S)
+    return "nobody else leads"
