@@ -15,9 +15,11 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 
 NEVER = sys.maxsize
-#: Histories that take longer are left undecided.
-STEPS_LIMIT = 200_000
+#: The search has a limit, as it may take exponential time.
+STEPS_LIMIT = 5_000_000
 ANY_VERSION = -1
+#: In the place of all data that nobody read.
+UNREAD = b"unread"
 
 
 class Register(NamedTuple):
@@ -28,7 +30,7 @@ class Register(NamedTuple):
 
 
 class Undecided(Exception):
-    """It would take too long."""
+    """It would take too long. That is no verdict, and so no pass."""
 
 
 class Operation(NamedTuple):
@@ -102,7 +104,7 @@ def _operation(call: Call, part: Call) -> Operation:
 
 def is_linearizable(history: list[Operation]) -> bool:
     """Whether there is an order that explains all answers. Raises Undecided."""
-    history = sorted(history, key=lambda operation: operation.began)
+    history = _essential(history)
     known = sum(1 << place for place, operation in enumerate(history) if operation.error is not None)
     tried: set[tuple[int, Register | None]] = set()
     steps = 0
@@ -113,22 +115,45 @@ def is_linearizable(history: list[Operation]) -> bool:
             return True
         while not left >> first & 1:
             first += 1
-        first_end = NEVER
-        candidates = []
-        for place in range(first, len(history)):
-            operation = history[place]
-            if operation.began > first_end:
-                break
-            if left >> place & 1:
-                first_end = min(first_end, operation.ended)
-                candidates.append(place)
-        for place in reversed(candidates):
+        for place in _candidates(history, left, first):
             steps += 1
             if steps > STEPS_LIMIT:
-                raise Undecided
+                raise Undecided(f"no verdict on {len(history)} calls after {STEPS_LIMIT} steps")
             for after in history[place].after(state):
                 key = left & ~(1 << place), after
                 if key not in tried:
                     tried.add(key)
                     stack.append((key[0], first, after))
     return False
+
+
+def _essential(history: list[Operation]) -> list[Operation]:
+    """In the order in which they began, without what explains nothing: unanswered reads, and data that nobody read."""
+    read = {operation.seen_data for operation in history}
+    return [
+        operation if operation.data in read else operation._replace(data=UNREAD)
+        for operation in sorted(history, key=lambda operation: operation.began)
+        if operation.error is not None or operation.op not in (Op.GET_DATA, Op.EXISTS)
+    ]
+
+
+def _candidates(history: list[Operation], left: int, first: int) -> list[int]:
+    """The places of the calls that can take effect next, the likeliest last; `left` has a bit for each that has not.
+
+    Of unanswered calls that ask the same, one stands for all: whichever is taken, the others can come at any time.
+    """
+    first_end = NEVER
+    answered = []
+    unanswered: dict[tuple[int, bytes, int], int] = {}
+    for place in range(first, len(history)):
+        operation = history[place]
+        if operation.began > first_end:
+            break
+        if not left >> place & 1:
+            continue
+        if operation.error is None:
+            unanswered.setdefault((operation.op, operation.data, operation.version), place)
+        else:
+            first_end = min(first_end, operation.ended)
+            answered.append(place)
+    return [*unanswered.values(), *reversed(answered)]

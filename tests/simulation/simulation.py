@@ -21,7 +21,7 @@ from tests.simulation.client import REGISTERS, Client
 from tests.simulation.config import member_config, server_line
 from tests.simulation.laws import simulated
 from tests.simulation.line import Line
-from tests.simulation.linearizability import Undecided, is_linearizable, operations
+from tests.simulation.linearizability import is_linearizable, operations
 from tests.simulation.machine import Machine, Voters, quick_directory
 from tests.simulation.network import Network, WorldPeers
 from tests.simulation.readiness import Probes
@@ -569,10 +569,7 @@ class Simulation:
         states = [state(tree, oldest) for tree in trees]
         require(all(each == states[0] for each in states), "S5", "members that have applied the same differ")
         for path in REGISTERS:
-            try:
-                require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
-            except Undecided:
-                self.reached["undecided"] += 1
+            require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
         self.reached["commands"] += len(self.reference.steps)
         self.reached["calls"] += sum(client.answered for client in self.clients)
 

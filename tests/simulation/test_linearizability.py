@@ -69,3 +69,40 @@ def test_what_one_copy_answered_is_linearizable_and_a_swapped_read_is_not(seed: 
     assert is_linearizable(history)
     history += [seen(clock, clock + 1, b"0")]
     assert not is_linearizable(history)
+
+
+def test_many_unanswered_writes_leave_no_history_undecided() -> None:
+    unanswered = [lost(2 + number, b"%d" % number) for number in range(60)]
+    history = [made(0, 1, b"a"), *unanswered, write(70, 71, b"b", seen=31), seen(72, 73, b"b")]
+    assert is_linearizable(history)
+    assert not is_linearizable([*history, seen(74, 75, b"a")])
+
+
+def in_some_order(left: list[Operation], state: Register | None) -> bool:
+    """The definition, without any short cut."""
+    return all(each.error is None for each in left) or any(
+        in_some_order(left[:place] + left[place + 1 :], after)
+        for place, each in enumerate(left)
+        if all(each.began <= other.ended for other in left)
+        for after in each.after(state)
+    )
+
+
+def drawn(chance: random.Random) -> Operation:
+    op = chance.choice((Op.CREATE, Op.SET_DATA, Op.SET_DATA, Op.DELETE, Op.GET_DATA))
+    data, version, began = chance.choice((b"a", b"b", b"c")), chance.choice((-1, -1, 0)), chance.randrange(10)
+    if chance.random() < 0.6:
+        return Operation(op, data, version, began, NEVER, None, None, None)
+    told = data if op == Op.GET_DATA else None
+    return Operation(op, data, version, began, began + chance.randrange(3), OK, told, chance.choice((None, 0, 1, 2)))
+
+
+def test_the_short_cuts_change_no_verdict() -> None:
+    verdicts = set()
+    for seed in range(3000):
+        chance = random.Random(seed)
+        history = [made(-2, -1, b"a"), *(drawn(chance) for _ in range(7))]
+        verdict = is_linearizable(history)
+        assert verdict == in_some_order(history, None), f"seed {seed}"
+        verdicts.add(verdict)
+    assert verdicts == {True, False}
