@@ -51,8 +51,8 @@ fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills an
 	$(BIN)/python -m tests.simulation.locks $$(date +%s) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seeds $$(date +%s) $(SEEDS) --rounds $(ROUNDS)
 
-mutants: $(VENV)/installed-test ## take out each guard of the Raft core: the tests have to notice
-	$(BIN)/python -m tests.zab_raft.core.mutants
+mutants: $(VENV)/installed-test ## take out each guard of Raft, its log and the order of sessions: the tests have to notice
+	$(BIN)/python -m tests.mutants
 
 bench: $(VENV)/installed-test ## speed beside ZooKeeper, see docs/performance.md
 	$(BIN)/python -m bench

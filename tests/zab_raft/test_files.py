@@ -10,10 +10,13 @@ import pytest
 
 from znoded.zab_raft.files import Files
 
+#: Where the kernel of these tests stops short.
+SHORT_WRITE_BYTES = 5
+
 
 def test_write_goes_on_where_the_kernel_stopped_short(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def short_pwritev(descriptor: int, pieces: Sequence[bytes], offset: int) -> int:
-        return os.pwrite(descriptor, b"".join(pieces)[:5], offset)
+        return os.pwrite(descriptor, b"".join(pieces)[:SHORT_WRITE_BYTES], offset)
 
     monkeypatch.setattr(os, "pwritev", short_pwritev)
     files = Files()
@@ -37,3 +40,43 @@ def test_allocated_space_reads_as_zeros(tmp_path: Path) -> None:
     files.allocate(descriptor, 10_000)
     files.close(descriptor)
     assert (tmp_path / "file").read_bytes() == bytes(10_000)
+
+
+@pytest.fixture
+def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
+    """The syncs and renames that the system is asked for, each with its file's name: no reader could tell them."""
+    calls: list[tuple[str, str]] = []
+
+    def name_of(descriptor: int) -> str:
+        return Path(f"/proc/self/fd/{descriptor}").readlink().name
+
+    def pwritev(descriptor: int, pieces: Sequence[bytes], offset: int, flags: int = 0) -> int:
+        if flags & os.RWF_DSYNC:
+            calls.append(("synced write", name_of(descriptor)))
+        return os.pwrite(descriptor, b"".join(pieces)[:SHORT_WRITE_BYTES], offset)
+
+    monkeypatch.setattr(os, "pwritev", pwritev)
+    monkeypatch.setattr(os, "fdatasync", lambda descriptor: calls.append(("fdatasync", name_of(descriptor))))
+    monkeypatch.setattr(os, "fsync", lambda descriptor: calls.append(("fsync", name_of(descriptor))))
+    monkeypatch.setattr(os, "rename", lambda _source, target: calls.append(("rename", Path(target).name)))
+    return calls
+
+
+def test_d17_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[tuple[str, str]]) -> None:
+    Files().replace(str(tmp_path / "file"), b"content")
+    assert asked == [("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
+
+
+@pytest.mark.parametrize(
+    ("content", "expected"),
+    [(b"whole", [("synced write", "file")]), (b"cut short", [("synced write", "file"), ("fdatasync", "file")])],
+)
+def test_d2_synced_write_has_all_of_it_synced(
+    tmp_path: Path, asked: list[tuple[str, str]], content: bytes, expected: list[tuple[str, str]]
+) -> None:
+    files = Files()
+    descriptor = files.create(str(tmp_path / "file"))
+    files.write_synced(descriptor, 0, [content])
+    files.close(descriptor)
+    assert asked == expected
+    assert (tmp_path / "file").read_bytes() == content

@@ -1,1 +1,1 @@
-"""Tests of the pure Raft core: units, scenarios, properties, the simulator, and the mutants it must find."""
+"""Tests of the pure Raft core: units, scenarios, properties and the simulator."""

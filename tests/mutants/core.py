@@ -1,18 +1,8 @@
-"""Which guards the core has, and what it would be without each: what `mutants` takes out."""
+"""Which guards the Raft core has, and what it would be without each."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
-
-class Mutant(NamedTuple):
-    """In a file of the core, `guard` becomes `without`. The guard is there exactly once."""
-
-    name: str
-    file: str
-    guard: str
-    without: str
-
+from tests.mutants.mutant import Mutant
 
 MUTANTS = [
     Mutant(

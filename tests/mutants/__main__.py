@@ -1,0 +1,83 @@
+"""The guards, one by one: each is taken out of a copy of the code, and the tests have to fail.
+
+    python -m tests.mutants                          all of them
+    python -m tests.mutants NAME ..                  some
+    python -m tests.mutants --simulate 300 [NAME ..] those of the core by its simulator alone, with so many seeds
+
+A mutant that lives shows a hole in the tests. Not every one can be found by the simulator.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.mutants.mutant import Mutant
+from tests.mutants.rooms import CORE, ROOMS, ROOT, Room
+
+LIMIT_S = 300
+PYTEST = ["pytest", "-x", "-q", "-p", "no:cacheprovider"]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description="Take out each guard: the tests have to notice.")
+    parser.add_argument("names", nargs="*", metavar="NAME")
+    parser.add_argument("--simulate", metavar="SEEDS", help="those of the core, by its simulator alone")
+    arguments = parser.parse_args()
+    simulate = ["tests.zab_raft.core.simulation", "--stop", "--seeds", "0", arguments.simulate]
+    tried = living = 0
+    for room in [CORE] if arguments.simulate else ROOMS:
+        chosen = [mutant for mutant in room.mutants if not arguments.names or mutant.name in arguments.names]
+        if chosen:
+            tried += len(chosen)
+            living += count_living(room, chosen, simulate if arguments.simulate else [*PYTEST, *room.tests])
+    print(f"{living} of {tried} live")
+    sys.exit(bool(living or not tried))
+
+
+def count_living(room: Room, mutants: list[Mutant], module: list[str]) -> int:
+    """Run the module on each mutant, and say what became of it."""
+    living = 0
+    with tempfile.TemporaryDirectory() as name:
+        copy = Path(name)
+        for package in ("znoded", "tests"):
+            shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__", "interop"))
+        shutil.copy(ROOT / "pyproject.toml", copy)
+        if failed := failure(copy, module):
+            sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
+        for mutant in mutants:
+            path = copy / room.folder / mutant.file
+            source = path.read_text()
+            path.write_text(mutant.made_of(source))
+            killer = failure(copy, module)
+            path.write_text(source)
+            living += not killer
+            print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
+    return living
+
+
+def failure(copy: Path, module: list[str]) -> str:
+    """What fails first when the module is run on this copy of the code; empty if nothing does."""
+    environment = {**os.environ, "PYTHONPATH": str(copy), "PYTHONDONTWRITEBYTECODE": "1"}
+    command = [sys.executable, "-m", *module]
+    try:
+        ran = subprocess.run(
+            command, cwd=copy, env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False
+        )
+    except subprocess.TimeoutExpired:
+        return f"the limit of {LIMIT_S} s"
+    if ran.returncode not in (0, 1):
+        raise RuntimeError(f"{module[0]} says {ran.stdout[-2000:]}")
+    if not ran.returncode:
+        return ""
+    failed = [line for line in ran.stdout.splitlines() if line.startswith(("FAILED", "ERROR", "Violation"))]
+    return failed[0].split(" - ")[0].removeprefix("FAILED ") if failed else module[0]
+
+
+if __name__ == "__main__":
+    main()

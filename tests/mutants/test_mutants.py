@@ -1,0 +1,20 @@
+"""Every mutant still fits the code; `make mutants` shows that the tests kill them."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.mutants.mutant import Mutant
+from tests.mutants.rooms import ROOMS, ROOT
+
+MUTANTS = [pytest.param(room.folder, mutant, id=mutant.name) for room in ROOMS for mutant in room.mutants]
+
+
+@pytest.mark.parametrize(("folder", "mutant"), MUTANTS)
+def test_a_mutant_can_be_made(folder: str, mutant: Mutant) -> None:
+    path = ROOT / folder / mutant.file
+    compile(mutant.made_of(path.read_text()), str(path), "exec")
+
+
+def test_mutants_have_names_of_their_own() -> None:
+    assert len({each.id for each in MUTANTS}) == len(MUTANTS)
