@@ -17,6 +17,7 @@ from znoded.server import cell_member
 from znoded.server.cell_member import CellMember
 from znoded.server.membership import configured_roster
 from znoded.server.readiness import PATIENCE_S
+from znoded.server.session_reports import TELL_AGAIN_MS
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
@@ -138,7 +139,7 @@ def test_a_leader_that_is_back_learns_who_waits_before_it_confirms_their_reads(
 
 def test_who_was_kept_alive_long_ago_is_not_told_again(house: FollowersHouse) -> None:
     house.member.heard(house.member.sessions.add(7, 40_000, house.now_ms, 0))
-    house.pass_time(cell_member.TELL_AGAIN_MS)
+    house.pass_time(TELL_AGAIN_MS)
     house.pass_time(500)
     house.replica.told.clear()
     house.member.leader_reached()

@@ -81,7 +81,7 @@ class TreeMachine:
     def work_ahead(self) -> None:
         """Nothing is in a hurry."""
 
-    def told(self, member: int, payload: bytes) -> None:
+    def told(self, payload: bytes) -> None:
         """Nobody tells anything."""
 
     def plan_change(self, command: bytes) -> ConfChange | bytes:

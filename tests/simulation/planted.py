@@ -147,7 +147,7 @@ def _no_grace_when_the_leader_changes() -> list[Plant]:
 
 
 def _touches_are_not_heard_by_the_leader() -> list[Plant]:
-    return [(CellMember, "told", lambda _: lambda member, number, payload: None)]
+    return [(CellMember, "told", lambda _: lambda member, payload: None)]
 
 
 def _a_paused_leader_goes_on_to_expire() -> list[Plant]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.reference import Step
 from tests.zab_raft.core.history import require
-from znoded.server.cell_member import REPORTS_PER_TICK
+from znoded.server.session_reports import REPORTS_PER_TICK
 from znoded.tree.commands import HEAD
 
 if TYPE_CHECKING:

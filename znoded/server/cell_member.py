@@ -8,7 +8,6 @@ its clients away, so that they look for another one, and serves those who are co
 from __future__ import annotations
 
 import random
-import struct
 from collections.abc import Callable, Iterable
 from functools import partial
 from math import ceil
@@ -35,6 +34,7 @@ from znoded.server.membership import (
 from znoded.server.peer_tls import PeerContext
 from znoded.server.read_gate import ReadGate
 from znoded.server.readiness import PATIENCE_S, Readiness
+from znoded.server.session_reports import SessionReports, report_interval_ms, sessions_in
 from znoded.server.sessions import LiveSession
 from znoded.server.wall_clock import wall_ms
 from znoded.tree import reconfig
@@ -49,17 +49,10 @@ from znoded.zab_raft.peers.peers import PeerHandler, Peers, Tls
 
 log = Logger()
 
-#: A member tells its leader so many times in a tick whom it heard. The shortest session timeout is two ticks.
-REPORTS_PER_TICK = 4
-#: But not more often than that, however short a tick is.
-REPORT_MS_LEAST = 25
 #: Without a leader for so many ticks a member sends its clients away, so that those with the shortest timeout, of two
 #: ticks, have time to come back to another one; but not before an election can have ended.
 LEADERLESS_TICKS = 1.5
 LEADERLESS_ELECTIONS = 2
-#: What was told within this time before the connection to the leader was lost may be lost with it: a connection that
-#: was cut silently takes what it is given for 5 s (`UNACKNOWLEDGED_MS`), and it is dialled anew after that.
-TELL_AGAIN_MS = 10_000
 
 #: What a member does, by its mode, in the words of ZooKeeper's `zk_peer_state`.
 PEER_STATES = {
@@ -112,15 +105,12 @@ class CellMember(Member):
     def __init__(self, config: Config, reactor: Any) -> None:
         super().__init__(config, reactor, partial(_make_replica, config))
         self.cell = cast(CellReplica, self.replica)
-        self.gate = ReadGate(reactor, self.pipeline, self.cell.confirm_reads, self._report)
+        self._reports = SessionReports(self.cell)
+        self.gate = ReadGate(reactor, self.pipeline, self.cell.confirm_reads, self._reports.report_readers)
         self._readiness = Readiness(reactor, self.cell.confirm_reads, self._missing)
         self._roster = CellRoster(self.tree)
         self._reporting = LoopingCall(self._report_sessions)
         self._reporting.clock = reactor
-        self._last_report_ms = 0
-        self._heard_unconnected: set[int] = set()
-        #: The sessions that were `heard` lately, and when.
-        self._kept_alive_ms: dict[int, int] = {}
         self._leaderless_since_ms: int | None = self.monotonic_ms()
         self._is_cut_off = False
         self._leads_since_ms = 0
@@ -129,8 +119,7 @@ class CellMember(Member):
     def _begin(self) -> Deferred[None]:
         """There may be no leader yet, and clients may come already."""
         self._leaderless_since_ms = self.monotonic_ms()
-        report_ms = max(self.config.tick_ms / REPORTS_PER_TICK, REPORT_MS_LEAST)
-        self._reporting.start(report_ms / 1000, now=False)
+        self._reporting.start(report_interval_ms(self.config.tick_ms) / 1000, now=False)
         return succeed(None)
 
     def stop(self) -> Any:
@@ -187,19 +176,10 @@ class CellMember(Member):
 
     def heard(self, live: LiveSession) -> None:
         super().heard(live)
-        if self.cell.leads:
-            return
-        self._kept_alive_ms[live.session_id] = live.heard_ms
-        if self.cell.reaches_leader:
-            self._tell_heard([live.session_id])  # before it confirms the read of whoever was heard
-        else:
-            self._heard_unconnected.add(live.session_id)
+        self._reports.kept_alive(live)
 
     def connection_lost(self, connection: ClientConnection) -> None:
-        """A client's connection is gone: what was heard by it since the last report is still to be told."""
-        live = connection.live
-        if live is not None and live.heard_ms >= self._last_report_ms and not self.cell.leads:
-            self._heard_unconnected.add(live.session_id)
+        self._reports.connection_lost(connection)
         super().connection_lost(connection)
 
     def cell_counters(self) -> Iterable[tuple[str, int | str]]:
@@ -238,46 +218,17 @@ class CellMember(Member):
         """Tell the leader whose clients were heard since the last time; and see if there still is one."""
         now_ms = self.monotonic_ms()
         self._look_for_leader(now_ms)
-        if self.cell.leads:
-            self._last_report_ms = now_ms  # what is heard by a leader is no news for the next one, which grants all
-            return
-        if not self.cell.reaches_leader:
-            return
-        since_ms, self._last_report_ms = self._last_report_ms, now_ms
-        heard = [
-            connection.session_id
-            for connection in self.admission
-            if connection.live is not None and connection.live.heard_ms >= since_ms
-        ]
-        self._tell_heard([*heard, *self._heard_unconnected])
-        self._heard_unconnected.clear()
-        self._kept_alive_ms = {
-            session_id: heard_ms
-            for session_id, heard_ms in self._kept_alive_ms.items()
-            if since_ms - heard_ms < TELL_AGAIN_MS
-        }
+        self._reports.report(self.admission, now_ms)
 
     def _report_again(self) -> None:
         """There is a way to a leader again: before it confirms a read that waited, it learns whose that is."""
         self.gate.report_again()
-        if self.cell.reaches_leader:
-            self._tell_heard(list(self._kept_alive_ms))
+        self._reports.report_kept_alive_again()
 
-    def _report(self, connections: Iterable[ClientConnection]) -> None:
-        """Tell the leader, if that is another member, that the clients of these connections were heard."""
-        if self.cell.leads or not self.cell.reaches_leader:
-            return
-        self._tell_heard([connection.session_id for connection in connections if connection.live is not None])
-
-    def _tell_heard(self, heard: list[int]) -> None:
-        if heard:
-            self.cell.tell_leader(struct.pack(f">{len(heard)}q", *heard))
-
-    def told(self, member: int, payload: bytes) -> None:
+    def told(self, payload: bytes) -> None:
         """CellMachine: another member heard these sessions."""
         now_ms = self.monotonic_ms()
-        count = len(payload) // 8
-        for session_id in struct.unpack(f">{count}q", payload[: 8 * count]):
+        for session_id in sessions_in(payload):
             live = self.sessions.get(session_id)
             if live is not None:
                 live.heard_ms = now_ms
@@ -320,8 +271,7 @@ class CellMember(Member):
         self._leads_since_ms = self.monotonic_ms()
         self._proposal_bytes = NO_PROPOSAL
         self.sessions.grant_all(self._leads_since_ms)
-        self._heard_unconnected.clear()  # the grant covers them, and to a later leader they would be news
-        self._kept_alive_ms.clear()
+        self._reports.forget_all()
         return [self.new_term(), roster_command(self.tree, wall_ms())]
 
     def leader_changed(self, leader: int, term: int) -> None:
@@ -332,7 +282,7 @@ class CellMember(Member):
 
     def leader_reached(self) -> None:
         """CellMachine: whoever was heard lately is told with the next report, and who waits for a read at once."""
-        self._last_report_ms = min(self._last_report_ms, self.monotonic_ms() - TELL_AGAIN_MS)
+        self._reports.distrust_recent(self.monotonic_ms())
         self._report_again()
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:

@@ -40,7 +40,7 @@ class CellJournal:
         self.applied: list[tuple[int, bytes]] = []
         self.leaders: list[tuple[int, int]] = []
         self.led: list[int] = []
-        self.told_by: list[tuple[int, bytes]] = []
+        self.was_told: list[bytes] = []
         self.loads = 0
         self.reached = 0
         self.worked_ahead = 0
@@ -114,8 +114,8 @@ class CellJournal:
     def work_ahead(self) -> None:
         self.worked_ahead += 1
 
-    def told(self, member: int, payload: bytes) -> None:
-        self.told_by.append((member, payload))
+    def told(self, payload: bytes) -> None:
+        self.was_told.append(payload)
 
     def plan_change(self, command: bytes) -> ConfChange | bytes:
         client, sequence, _, *numbers = command.split(b" ")

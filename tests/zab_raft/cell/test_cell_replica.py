@@ -232,13 +232,13 @@ def test_commands_that_come_during_a_hand_over_wait_for_its_end(quick_path: Path
     cell.check()
 
 
-def test_what_is_told_to_the_leader_arrives_with_the_number_of_who_told(quick_path: Path) -> None:
+def test_what_is_told_to_the_leader_arrives_there_alone(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell[1].replica.tell_leader(b"own")
     cell[2].replica.tell_leader(b"touched")
     cell.run(0.01)
-    assert cell[1].journal.told_by == [(1, b"own"), (2, b"touched")]
-    assert cell[2].journal.told_by == []
+    assert cell[1].journal.was_told == [b"own", b"touched"]
+    assert cell[2].journal.was_told == []
 
 
 # ---- reads

@@ -55,7 +55,7 @@ class CellMachine(StateMachine, Protocol):
     def work_ahead(self) -> None:
         """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
 
-    def told(self, member: int, payload: bytes) -> None:
+    def told(self, payload: bytes) -> None:
         """At the leader: a member told this with `tell_leader`."""
 
     def plan_change(self, command: bytes) -> ConfChange | bytes:

@@ -227,7 +227,7 @@ class CellReplica(CellDriver):
         """Give this to the leader's machine (`told`), if there is a leader and nothing goes wrong on the way."""
         node = self._running
         if node.role is Role.LEADER:
-            self._machine.told(self._options.storage.member, payload)
+            self._machine.told(payload)
         elif node.leader != NOBODY:
             self._peers.send(node.leader, FrameKind.TELL, payload)
 
@@ -244,7 +244,7 @@ class CellReplica(CellDriver):
             self._proposals.take_forwarded(node, record.term, [ChangeRequest(record.command)])
         elif isinstance(record, bytes):
             if node.role is Role.LEADER:
-                self._machine.told(self._number(raft_id), record)
+                self._machine.told(record)
             return  # the core has no part in it
         else:
             self._guarded(node.step, record)
