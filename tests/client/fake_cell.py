@@ -105,6 +105,9 @@ class FakeIo(TwistedIo):
         super().__init__(clock)
         self._members = members
 
+    def now_s(self) -> float:
+        return float(self._reactor.seconds())
+
     async def connect(self, host: str, port: int, tls: Any) -> Any:
         member = self._members[host]
         if not member.is_reachable:

@@ -9,6 +9,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import ConnectingCancelledError
 from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from tests.server_process import ROOT
@@ -38,3 +39,12 @@ def test_who_gives_up_while_it_connects_is_done(monkeypatch: pytest.MonkeyPatch)
     failures: list[object] = []
     connecting.addErrback(lambda failure: failures.append(failure.type))
     assert failures == [CancelledError]
+
+
+def test_time_does_not_go_back_with_the_time_of_day() -> None:
+    """A lock would seem to be held for as much longer."""
+    reactor = Clock()
+    io = twisted_io.TwistedIo(reactor)
+    before_s = io.now_s()
+    reactor.rightNow -= 3600
+    assert io.now_s() >= before_s

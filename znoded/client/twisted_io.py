@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
@@ -107,8 +108,8 @@ class TwistedIo:
             raise TimeoutError(f"not within {timeout_s:g} s") from None
 
     def now_s(self) -> float:
-        """The reactor's clock."""
-        return float(self._reactor.seconds())
+        """Not the reactor's clock, which is the time of day: set back, it would keep an expired session alive."""
+        return time.monotonic()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run it beside; what is returned cancels it."""
