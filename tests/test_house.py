@@ -29,7 +29,7 @@ MAY_IMPORT = {
     "tree": {"jute"},
     "watches": {"jute"},
     "zab_raft": {"addresses", "jute"},
-    "server": {"jute", "tree", "watches", "zab_raft", "config", "config_values", "exit"},
+    "server": {"addresses", "jute", "tree", "watches", "zab_raft", "config", "config_values", "exit"},
     "admin": {"config", "garbage_collection", "jute", "server", "tree"},
     "client": set(),
     "recipes": set(),

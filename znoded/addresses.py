@@ -16,6 +16,12 @@ _LABEL = r"[0-9A-Za-z](?:[0-9A-Za-z-]{0,61}[0-9A-Za-z])?"
 HOST = rf"(?:(?=.{{1,{HOST_CHARACTERS_MOST}}}:){_LABEL}(?:\.{_LABEL}){{0,126}}\.?|\[[0-9A-Fa-f:.]{{2,45}}\])"
 
 
+def split_address(address: str) -> tuple[str, int]:
+    """Host (an IPv6 one in brackets) and port of a HOST:PORT text that was checked before."""
+    host, _, port = address.rpartition(":")
+    return host, int(port)
+
+
 def endpoint_at(port: str, interface: str = "") -> str:
     """The endpoint string of a port on an interface, else on all. An IPv6 address may stand in brackets."""
     address = interface.strip("[]")

@@ -7,7 +7,8 @@ import socket
 from contextlib import suppress
 from dataclasses import dataclass
 
-from znoded.zab_raft.cell.server_lines import Member, split_address
+from znoded.addresses import split_address
+from znoded.zab_raft.cell.server_lines import Member
 
 #: More than the second after which a lost packet of a connection is sent again.
 TIMEOUT_S = 3.0

@@ -14,9 +14,7 @@ from znoded.client.io import Io, Stream
 from znoded.client.locks import Held, acquire
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.txn import Acl, Txn
-from znoded.client.values import Event, Events, Item, Leader, Page, Progress, decoded
-
-Fields = Mapping[str, Any]
+from znoded.client.values import Event, Events, Fields, Item, Leader, Page, Progress, decoded
 
 CONNECT_TIMEOUT_S = 3.0
 #: A member answers sooner than this, if only that it cannot.
@@ -40,6 +38,9 @@ class Client:
 
     `members` are (host, port) of their API listeners. `patience_s` is how long it looks for one that answers, from the
     first failure on: however long a member was waited for before, another one is asked.
+
+    Whatever asks the cell, here or in what is returned from here, raises ApiError when it is refused, and Unavailable
+    when no member answered within `patience_s`.
     """
 
     def __init__(

@@ -51,16 +51,19 @@ class FencedLock:
     def acquire(self, timeout_s: float | None = None) -> Lease:
         """Wait for the lock: its lease, which has the token and is to be released.
 
-        Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, and KazooException if the client is
-        closed or its rights do not suffice; in each case nothing stays in the queue. Lost connections and sessions are
-        waited out.
+        Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, SessionTimeoutUnknown if the server
+        does not tell its limits, and KazooException if the client is closed or its rights do not suffice; in each case
+        nothing stays in the queue. Lost connections and sessions are waited out.
         """
         lease = self._run(Attempt(self._wanted, timeout_s))
         assert lease is not None, "an attempt that waits has the lock or raises"
         return lease
 
     def try_acquire(self, timeout_s: float = TRY_PATIENCE_S) -> Lease | None:
-        """The lease if the lock is free, else None. Raises AcquireTimeout if that is not known after `timeout_s`."""
+        """The lease if the lock is free, else None.
+
+        Raises AcquireTimeout if that is not known after `timeout_s`, and otherwise as `acquire`.
+        """
         return self._run(Attempt(self._wanted, timeout_s, waits=False))
 
     def cancel(self) -> None:

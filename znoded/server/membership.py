@@ -12,6 +12,7 @@ from typing import Protocol
 
 from twisted.logger import Logger
 
+from znoded.addresses import split_address
 from znoded.config import Config
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import JuteError
@@ -30,7 +31,6 @@ from znoded.zab_raft.cell.server_lines import (
     parse_joining,
     parse_leaving,
     parse_members,
-    split_address,
 )
 from znoded.zab_raft.core import errors as core_errors
 from znoded.zab_raft.core.conf_change import ConfChange

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+#: What to do with a member of a cell whose data is damaged.
+REPLACE_MEMBER = "remove this member from the cell, empty its data directory and add it again"
+
 
 class StorageError(Exception):
     """The data directory cannot be used."""

@@ -79,7 +79,7 @@ def test_the_former_ones_are_known_until_the_next_change() -> None:
 def test_members_are_found_by_number_and_by_id() -> None:
     roster = THREE.joined_by([member(2)], [2], highest_id=3)
     assert (roster.raft_id(2), roster.raft_id(9)) == (4, None)
-    assert (roster.number(4), roster.number(2), roster.number(0)) == (2, 0, 0)
+    assert {raft_id: each.number for raft_id, each in roster.members.items()} == {1: 1, 3: 3, 4: 2}
 
 
 def test_the_text_is_sorted_by_number() -> None:

@@ -23,7 +23,7 @@ from znoded.zab_raft.peers.founding import (
 
 SAME = Blank(b"digest")
 TABLE = Table(b"digest", frozenset({1, 2, 3}), {number: f"host{number}:2888" for number in (1, 2, 3, 4)})
-WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")}, 3)
+WELCOME = Welcome(bytes(range(16)), 3, True, b"roster", {1: (1, "a:1"), 3: (3, "b:2")})
 LATER = WELCOME._replace(raft_id=4, founding=False)
 
 

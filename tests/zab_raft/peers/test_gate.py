@@ -98,17 +98,17 @@ def test_who_cannot_be_remembered_is_not_accepted(tmp_path: Path) -> None:
 
 
 def test_incarnations_outlive_the_process(tmp_path: Path) -> None:
-    assert Incarnations(str(tmp_path)).is_known(2, b"2" * 16)
+    assert Incarnations(str(tmp_path)).admit(2, b"2" * 16)
     again = Incarnations(str(tmp_path))
-    assert again.is_known(2, b"2" * 16)
-    assert not again.is_known(2, b"3" * 16)
-    assert again.is_known(10, b"3" * 16)
-    assert Incarnations(str(tmp_path)).is_known(10, b"3" * 16)
+    assert again.admit(2, b"2" * 16)
+    assert not again.admit(2, b"3" * 16)
+    assert again.admit(10, b"3" * 16)
+    assert Incarnations(str(tmp_path)).admit(10, b"3" * 16)
 
 
 @pytest.mark.parametrize("place", [0, 20, 40, -3])
 def test_a_damaged_file_is_refused(tmp_path: Path, place: int) -> None:
-    Incarnations(str(tmp_path)).is_known(2, b"2" * 16)
+    Incarnations(str(tmp_path)).admit(2, b"2" * 16)
     file = tmp_path / "peers"
     content = bytearray(file.read_bytes())
     content[place] ^= 1

@@ -328,10 +328,10 @@ def test_the_lowest_voter_founds_and_the_others_join(loop: Loop, member: Make) -
     assert decisions == [[Found()], [], []]
     founder = blank[0]
     roster = {each.number: (each.number, each.address) for each in blank}
-    founder.handler.roster = {number: Welcome(CELL, number, True, b"roster", roster, 3) for number in roster}
+    founder.handler.roster = {number: Welcome(CELL, number, True, b"roster", roster) for number in roster}
     founder.peers.adopt(Identity(CELL, 1, 1, founder.peers.identity.incarnation))
     loop.run_until(lambda: decisions[1] and decisions[2])
-    assert decisions[1] == [Join(Welcome(CELL, 2, True, b"roster", roster, 3))]
+    assert decisions[1] == [Join(Welcome(CELL, 2, True, b"roster", roster))]
     for each in blank[1:]:
         each.peers.adopt(Identity(CELL, each.number, each.number, each.peers.identity.incarnation))
     connect(loop, *blank)
@@ -342,7 +342,7 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     connect(loop, first, second)
     second.stop()
     roster = {1: (1, first.address), 2: (2, second.address)}
-    first.handler.roster = {2: Welcome(CELL, 2, True, b"", roster, 2)}
+    first.handler.roster = {2: Welcome(CELL, 2, True, b"", roster)}
     wiped = member(2, "2 anew", cell=NO_CELL)
     with capturedLogs() as events:
         decided = wiped.peers.enter_cell(table_of(first, wiped))
@@ -356,7 +356,7 @@ def test_a_member_that_is_not_in_the_cell_waits_to_be_added(loop: Loop, member: 
         decided: list[Any] = []
         fourth.peers.enter_cell(table_of(first, fourth, voters={1})).addCallback(decided.append)
         loop.run_until(lambda: told(events, "member 4 is not in the cell; add it with reconfig"))
-    welcome = Welcome(CELL, 9, False, b"", {1: (1, first.address), 9: (4, fourth.address)}, 9)
+    welcome = Welcome(CELL, 9, False, b"", {1: (1, first.address), 9: (4, fourth.address)})
     first.handler.roster = {4: welcome}
     loop.run_until(lambda: decided)
     assert decided == [Join(welcome)]

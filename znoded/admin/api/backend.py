@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, TimeoutError
-from twisted.logger import Logger
 
 from znoded.admin.api import errors
 from znoded.admin.api.waiting import PATIENCE_S, RETRY_S, Waiting
@@ -17,8 +16,6 @@ from znoded.tree.acl import Identities
 from znoded.tree.commands import encode_identities
 from znoded.tree.history import History
 from znoded.tree.txn_records import NONE_FAILED, TxnReply, TxnRequest
-
-log = Logger()
 
 #: A transaction has these bytes, and the identities, beside its record.
 COMMAND_BYTES = 64

@@ -15,7 +15,6 @@ from znoded.admin.api.attempts import Attempt, Held, Wish
 from znoded.admin.api.backend import Backend, Committed
 from znoded.admin.api.items import Fields, session_id_of, text_of, value_of
 from znoded.admin.api.queues import Contender, Queues, contender_of
-from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.paths import parent_of
@@ -214,7 +213,7 @@ class Locks:
     def require_readable(self, lock: bytes, identities: Identities) -> None:
         """Raise no_auth for who may not read the lock's own znode."""
         if not allowed(self._backend.tree.acls.get(lock), READ, identities):
-            raise errors.of_refusal(ErrorCode.NO_AUTH, text_of(lock))
+            raise errors.no_auth(text_of(lock))
 
 
 def _created(path: bytes, token: int) -> Compare:

@@ -122,11 +122,11 @@ class Proposals:
         planned = self._machine.plan_change(command)
         if isinstance(planned, bytes):
             node.propose([planned])
-        elif refusal := self._refusal(node, planned):
+        elif refusal := self._try_change(node, planned):
             node.propose([self._machine.refused_change(command, refusal)])
         self._waiting.popleft()
 
-    def _refusal(self, node: Node, change: ConfChange) -> Refusal | None:
+    def _try_change(self, node: Node, change: ConfChange) -> Refusal | None:
         """Propose the change, or say why not. Raises Refused if it can be proposed later."""
         try:
             after = changed(node.configuration, change)

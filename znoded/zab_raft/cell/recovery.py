@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, size_bytes
 from znoded.zab_raft.core.stored import StoredLog
-from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.errors import REPLACE_MEMBER, LogDamaged
 from znoded.zab_raft.log import Sealed
 from znoded.zab_raft.recovery import Recovery
 from znoded.zab_raft.segment import Record, SegmentReader, encode_entries
@@ -38,8 +38,7 @@ class CellRecovery(Recovery):
             elif reader.header.first_index > self._next_index:
                 raise LogDamaged(
                     f"{previous_path} ends before index {self._next_index}, but {reader.path} begins with index "
-                    f"{reader.header.first_index}: what lies between is lost; remove this member from the cell, empty "
-                    "its data directory and add it again"
+                    f"{reader.header.first_index}: what lies between is lost; {REPLACE_MEMBER}"
                 )
             previous_path = reader.path
             self._read_segment(reader)
@@ -47,8 +46,7 @@ class CellRecovery(Recovery):
         if self.hard_state.commit >= max(self._next_index, self._checkpoint_index + 1):
             raise LogDamaged(
                 f"{self._path} ends with index {self._next_index - 1}, but what was committed up to index "
-                f"{self.hard_state.commit} was in it; remove this member from the cell, empty its data directory and "
-                "add it again"
+                f"{self.hard_state.commit} was in it; {REPLACE_MEMBER}"
             )
         self._fit_checkpoint()
 
@@ -101,7 +99,7 @@ class CellRecovery(Recovery):
             if reader.header.sequence != self.sequence:  # which is begun when all before it is durable
                 raise LogDamaged(
                     f"{reader.path} is damaged at offset {reader.torn_offset}: a segment follows, so that its last "
-                    "record was durable; remove this member from the cell, empty its data directory and add it again"
+                    f"record was durable; {REPLACE_MEMBER}"
                 )
             _log.warn(
                 "{path} ends at offset {offset} within a record that was never acknowledged: it is left out",
@@ -124,8 +122,7 @@ class CellRecovery(Recovery):
         if not least <= record.first_index <= self._next_index:
             raise LogDamaged(
                 f"{reader.path} is damaged at offset {record.offset}: it has index {record.first_index} where at most "
-                f"{self._next_index} belongs, and at least {least}; remove this member from the cell, empty its data "
-                "directory and add it again"
+                f"{self._next_index} belongs, and at least {least}; {REPLACE_MEMBER}"
             )
 
     def _fit_checkpoint(self) -> None:

@@ -124,7 +124,7 @@ class CellReplica(CellDriver):
         self.writable = False
         self._closed = True
         if self._node:
-            yield self._wait_until(lambda: not self.outstanding)
+            yield self.drained()
             self._hand_leadership_over()
             yield self._wait_until(lambda: not self._is_handing_over)
         self._candidacy.withdraw()
@@ -285,7 +285,6 @@ class CellReplica(CellDriver):
             raft_id in founding.members,
             founding.encode(),
             self._addresses,
-            self.configuration.highest_id,
         )
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:

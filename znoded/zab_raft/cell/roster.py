@@ -66,11 +66,6 @@ class Roster:
         """The raft id of the member with this number."""
         return next((raft_id for raft_id, member in self.members.items() if member.number == number), None)
 
-    def number(self, raft_id: int) -> int:
-        """The number of a member; 0 of one that is not here, as of nobody."""
-        member = self.members.get(raft_id)
-        return member.number if member else 0
-
     @property
     def configuration(self) -> Configuration:
         """The configuration that a cell with this founding roster begins with."""

@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass
 from enum import IntEnum
 
-from znoded.addresses import EVERY_INTERFACE, HOST, PORT_MOST
+from znoded.addresses import EVERY_INTERFACE, HOST, PORT_MOST, split_address
 
 #: From the port of the peers to the one that is shown for elections, when nobody named one: ZooKeeper's 2888 and 3888.
 ELECTION_PORT_DISTANCE = 1_000
@@ -84,12 +84,6 @@ class Member:
         _, port = split_address(self.peer)
         above = port + ELECTION_PORT_DISTANCE
         return above if above <= PORT_MOST else port - ELECTION_PORT_DISTANCE
-
-
-def split_address(address: str) -> tuple[str, int]:
-    """Host (an IPv6 one in brackets) and port of a HOST:PORT text that was checked before."""
-    host, _, port = address.rpartition(":")
-    return host, int(port)
 
 
 def parse_server(number: int, spec: str) -> Member:

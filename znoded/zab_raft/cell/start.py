@@ -17,7 +17,7 @@ from znoded.zab_raft.checkpoint import Checkpoint
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.options import Options
-from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.errors import REPLACE_MEMBER, LogDamaged
 from znoded.zab_raft.peers.founding import Found, Join
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES
 
@@ -83,9 +83,6 @@ def read_log(directory: CellDirectory, store: Checkpoint) -> CellRecovery:
     """What the log has beside the checkpoint. Raises LogDamaged, also if there is none and there was."""
     recovery = CellRecovery(directory.log_path, store.index, store.term)
     if recovery.empty and directory.meta.initialised:
-        raise LogDamaged(
-            f"{directory.log_path} has no segment; remove this member from the cell, empty its data directory and add "
-            "it again"
-        )
+        raise LogDamaged(f"{directory.log_path} has no segment; {REPLACE_MEMBER}")
     recovery.read()
     return recovery

@@ -20,7 +20,7 @@ from znoded.jute.primitives import (
 from znoded.zab_raft.cell.roster import Roster
 from znoded.zab_raft.checkpoint import ReadTable
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.errors import REPLACE_MEMBER, LogDamaged
 from znoded.zab_raft.increment import Changes
 
 CELL_TABLE = b"cell"
@@ -81,9 +81,7 @@ def read_cell(read_table: ReadTable) -> CellState:
     """What is in a checkpoint of a cell's member. Raises LogDamaged if it is none."""
     cell = CellState.read(read_table)
     if cell is None:
-        raise LogDamaged(
-            "the checkpoint knows no cell; remove this member from the cell, empty its data directory and add it again"
-        )
+        raise LogDamaged(f"the checkpoint knows no cell; {REPLACE_MEMBER}")
     return cell
 
 

@@ -38,6 +38,7 @@ from znoded.zab_raft.directory import Meta
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.files import Files
 from znoded.zab_raft.increment import Changes
+from znoded.zab_raft.peers import incarnations
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES
 
 #: More entries than the survivor can have missed: 250 days of 50,000 a second.
@@ -191,7 +192,7 @@ class Survivor:
         self._store.write(changes, record.first_index, record.term)
 
     def _forget_peers(self) -> None:
-        path = os.path.join(self.directory.path, "peers")
+        path = os.path.join(self.directory.path, incarnations.FILE_NAME)
         if os.path.exists(path):
             self._files.remove(path)
             self._files.sync_directory(self.directory.path)

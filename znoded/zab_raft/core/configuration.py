@@ -14,7 +14,7 @@ NONE: frozenset[int] = frozenset()
 class Configuration:
     """The members of a cell.
 
-    While it is joint, `outgoing` are the voters before the change and every decision needs a majority of either half.
+    While it is joint, `outgoing` are the voters before the change and every decision needs a majority of each half.
     `learners_next` are voters of the outgoing half that become learners when it is left. `auto_leave`: the leader
     leaves it as soon as it can. `highest_id` is the greatest id there ever was: an id is used once, and for ever.
 

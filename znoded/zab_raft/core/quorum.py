@@ -24,7 +24,7 @@ def committed(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
 
 
 def joint_committed(voters: Collection[int], outgoing: Collection[int], acknowledged: Mapping[int, int]) -> int:
-    """The greatest number that a majority of either half has acknowledged."""
+    """The greatest number that a majority of each half has acknowledged."""
     return min(committed(voters, acknowledged), committed(outgoing, acknowledged))
 
 

@@ -143,12 +143,6 @@ class PeerConnection(TwistedProtocol):
             self._timeout.cancel()
 
 
-def address_of(text: str) -> tuple[str, int]:
-    """Host and port of "host:port"; an IPv6 address may stand in brackets."""
-    host, _, port = text.rpartition(":")
-    return host.removeprefix("[").removesuffix("]"), int(port)
-
-
 def _tune(transport: Any) -> None:
     """Small frames leave at once, and a connection that is dead is noticed."""
     if hasattr(transport, "setTcpNoDelay"):

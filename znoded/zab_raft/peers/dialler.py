@@ -13,7 +13,8 @@ from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreato
 from twisted.internet.protocol import Factory
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from znoded.zab_raft.peers.connection import PeerConnection, address_of
+from znoded.addresses import split_address
+from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.refusal_log import RefusalLog
@@ -28,7 +29,8 @@ def connector(reactor: Any, tls: IOpenSSLClientConnectionCreator | None) -> Conn
     """Connects over TCP, or over TLS."""
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
-        endpoint = _endpoint(reactor, *address_of(address))
+        host, port = split_address(address)
+        endpoint = _endpoint(reactor, host.strip("[]"), port)
         if tls is None:
             connected: Deferred[Any] = endpoint.connect(factory)
         else:

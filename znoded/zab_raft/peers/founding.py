@@ -38,8 +38,7 @@ class Welcome(NamedTuple):
     """An answer: you belong to this cell under this raft id. `roster` is the one the cell was founded with, encoded.
 
     `founding`: the member was in the cell from its beginning, and begins with the snapshot of index 0; otherwise with
-    the empty configuration. `members` is raft id -> (member number, "host:port") as of now, `highest_id` the greatest
-    raft id there ever was.
+    the empty configuration. `members` is raft id -> (member number, "host:port") as of now.
     """
 
     cell: bytes
@@ -47,7 +46,6 @@ class Welcome(NamedTuple):
     founding: bool
     roster: bytes
     members: Mapping[int, tuple[int, str]]
-    highest_id: int
 
 
 class Denied(NamedTuple):
@@ -65,7 +63,7 @@ Answer = Blank | Welcome | Denied
 ANSWER_BYTES_LIMIT = 1 << 20
 DIGEST_BYTES_LIMIT = 64
 
-_WELCOME = Struct(">16sQQ?I")
+_WELCOME = Struct(">16sQ?I")
 _DENIED = Struct(">Q")
 _MEMBER = Struct(">QI")
 
@@ -82,7 +80,7 @@ def encode_answer(answer: Answer) -> bytes:
         return bytes([_Kind.BLANK]) + answer.digest
     if isinstance(answer, Denied):
         return bytes([_Kind.DENIED]) + _DENIED.pack(answer.raft_id) + answer.reason.encode()
-    head = _WELCOME.pack(answer.cell, answer.raft_id, answer.highest_id, answer.founding, len(answer.members))
+    head = _WELCOME.pack(answer.cell, answer.raft_id, answer.founding, len(answer.members))
     members = [
         _MEMBER.pack(raft_id, number) + encode_buffer(address.encode())
         for raft_id, (number, address) in sorted(answer.members.items())
@@ -107,7 +105,7 @@ def decode_answer(payload: bytes) -> Answer:
 
 
 def _decode_welcome(reader: Reader) -> Welcome:
-    cell, raft_id, highest_id, founding, count = reader.unpack(_WELCOME)
+    cell, raft_id, founding, count = reader.unpack(_WELCOME)
     if count * (_MEMBER.size + 4) > reader.remaining:
         raise JuteError(f"{count} members in {reader.remaining} bytes")
     members = {}
@@ -117,7 +115,7 @@ def _decode_welcome(reader: Reader) -> Welcome:
         if len(address) > ADDRESS_BYTES_LIMIT:
             raise JuteError(f"an address of {len(address)} bytes")
         members[member] = number, address.decode()
-    return Welcome(cell, raft_id, founding, reader.data[reader.position :], members, highest_id)
+    return Welcome(cell, raft_id, founding, reader.data[reader.position :], members)
 
 
 class Found(NamedTuple):

@@ -13,7 +13,7 @@ NOT_IN_A_CELL_YET = "is not in a cell yet"
 
 
 class KnownIncarnations(Protocol):
-    def is_known(self, raft_id: int, incarnation: bytes) -> bool:
+    def admit(self, raft_id: int, incarnation: bytes) -> bool:
         """Whether this is the first incarnation of the id that was ever seen; it is remembered, durably, if it is."""
 
     def has(self, raft_id: int, incarnation: bytes) -> bool:
@@ -62,7 +62,7 @@ class Gate:
     def why_not_incarnation(self, other: Identity, raft_id: int) -> str:
         """Why a member that has, or wants, a raft id is not the one it belongs to; empty if it is."""
         try:
-            if self._incarnations.is_known(raft_id, other.incarnation):
+            if self._incarnations.admit(raft_id, other.incarnation):
                 return ""
         except OSError as error:
             return f"member {self.identity.number} cannot write down that it knows {_name(other)}: {error}"

@@ -8,6 +8,7 @@ from znoded.zab_raft.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.files import Files
 
+FILE_NAME = "peers"
 FORMAT = 1
 _HEAD = f"znoded peers\nformat {FORMAT}\n"
 
@@ -17,7 +18,7 @@ class Incarnations:
 
     def __init__(self, directory: str, files: Files | None = None) -> None:
         """Read the file in this data directory, if there is one. Raises DirectoryError if it is damaged."""
-        self._path = os.path.join(directory, "peers")
+        self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
         try:
@@ -26,7 +27,7 @@ class Incarnations:
         except FileNotFoundError:
             pass
 
-    def is_known(self, raft_id: int, incarnation: bytes) -> bool:
+    def admit(self, raft_id: int, incarnation: bytes) -> bool:
         """Whether this is the first incarnation that was seen of the id; if it is, that is durable. Raises OSError."""
         known = self._known.get(raft_id)
         if known is None:

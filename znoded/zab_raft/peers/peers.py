@@ -172,9 +172,7 @@ class Peers:
         for link in self._links.values():
             link.stop()
         self._links.clear()
-        for stream in self._streams.values():
-            stream.stop()
-        self._streams.clear()
+        self.end_snapshots()
         for receiver in list(self._receivers.values()):
             receiver.stop()
         for connection in list(self._connections):
