@@ -379,7 +379,7 @@ MUTANTS = [
     Mutant(
         "snapshot-progress-is-no-sign-of-life",
         "leadership.py",
-        "            progress.recently_active = True\n            progress.snapshot_ticks = 0\n",
+        "            progress.heard()\n            progress.snapshot_ticks = 0\n",
         "            progress.snapshot_ticks = 0\n",
     ),
     Mutant(

@@ -22,9 +22,8 @@ from znoded.tree.proposals import new_session, new_term
 from znoded.tree.reconfig import CONFIG, original
 from znoded.tree.tables import Changes, ReadTable
 from znoded.tree.tree import Applied, Tree
-from znoded.zab_raft.cell.machine import Refusal
+from znoded.zab_raft.cell.machine import Plan, Refusal
 from znoded.zab_raft.cell.roster import Roster
-from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.configuration import Configuration
 
 OPTIONS = TreeOptions(reconfig=True)
@@ -84,7 +83,7 @@ class TreeMachine:
     def told(self, payload: bytes) -> None:
         """Nobody tells anything."""
 
-    def plan_change(self, command: bytes) -> ConfChange | bytes:
+    def plan_change(self, command: bytes) -> Plan | bytes:
         return plan_change(self.tree, self._configuration(), command)
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:

@@ -74,7 +74,8 @@ class Cell:
             encode_identities([identity]),
             record,
         )
-        return plan_change(self.house.tree, self.configuration, self.command)
+        plan = plan_change(self.house.tree, self.configuration, self.command)
+        return plan if isinstance(plan, bytes) else plan.change
 
     def reconfig(self, *request: bytes | None, config_id: int = -1, identity: tuple[bytes, bytes] = SUPER) -> int:
         """The error that the client gets."""

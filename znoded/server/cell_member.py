@@ -39,11 +39,10 @@ from znoded.server.sessions import LiveSession
 from znoded.server.wall_clock import wall_ms
 from znoded.tree import reconfig
 from znoded.tree.tables import NODES, ReadTable
-from znoded.zab_raft.cell.machine import Refusal
+from znoded.zab_raft.cell.machine import Plan, Refusal
 from znoded.zab_raft.cell.options import CellOptions
 from znoded.zab_raft.cell.replica import CellReplica
 from znoded.zab_raft.cell.roster import Roster
-from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers, Tls
 
@@ -311,7 +310,7 @@ class CellMember(Member):
         self.sessions.forget_all()
         self.track_sessions()
 
-    def plan_change(self, command: bytes) -> ConfChange | bytes:
+    def plan_change(self, command: bytes) -> Plan | bytes:
         return plan_change(self.tree, self.cell.configuration, command)
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:

@@ -20,7 +20,7 @@ from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import Asked, check_request, check_rights
 from znoded.tree.refusal import Refused
 from znoded.tree.tree import Tree
-from znoded.zab_raft.cell.machine import Refusal
+from znoded.zab_raft.cell.machine import Plan, Refusal
 from znoded.zab_raft.cell.membership import MemberStatus, change
 from znoded.zab_raft.cell.roster import NUMBER_MOST, Roster
 from znoded.zab_raft.cell.server_lines import (
@@ -33,7 +33,6 @@ from znoded.zab_raft.cell.server_lines import (
     parse_members,
 )
 from znoded.zab_raft.core import errors as core_errors
-from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.peers.founding import Table
 
@@ -83,7 +82,7 @@ class CellRoster:
         return self._roster
 
 
-def plan_change(tree: Tree, configuration: Configuration, command: bytes) -> ConfChange | bytes:
+def plan_change(tree: Tree, configuration: Configuration, command: bytes) -> Plan | bytes:
     """The change that a reconfig asks for, or the ordinary command to propose in its place, which refuses it.
 
     The context of the change is a command too: the client's, decided. That a quorum stays is the replica's to check,
@@ -100,7 +99,8 @@ def plan_change(tree: Tree, configuration: Configuration, command: bytes) -> Con
         return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
     except BadServers:
         return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
-    return change(roster, configuration, made_reconfig(command, roster.encode(), roster.text.encode()))
+    context = made_reconfig(command, roster.encode(), roster.text.encode())
+    return Plan(change(roster, configuration, context), roster)
 
 
 def refused_change(command: bytes, refusal: Refusal) -> bytes:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
+from dataclasses import replace
 
-from znoded.zab_raft.cell.machine import Refusal
+from znoded.zab_raft.cell.machine import Plan, Refusal
 from znoded.zab_raft.cell.membership import change
 from znoded.zab_raft.cell.roster import Roster
 from znoded.zab_raft.cell.server_lines import Member, Role
 from znoded.zab_raft.checkpoint import ReadTable
-from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.increment import Changes
 
@@ -22,13 +22,18 @@ def member(number: int, role: Role = Role.VOTER) -> Member:
     return Member(number, f"127.0.0.1:{3000 + number}", f"127.0.0.1:{2000 + number}", role)
 
 
+def _member_named(name: bytes) -> Member:
+    named = member(int(name.rstrip(b"LM")), Role.LEARNER if name.endswith(b"L") else Role.VOTER)
+    return replace(named, peer=named.peer.replace("127.0.0.1", "127.0.0.2")) if name.endswith(b"M") else named
+
+
 def command(client: int, sequence: int, size_bytes: int = 0) -> bytes:
     """The client's command of this number, counted from 1; it may be made long."""
     return b"%d %d " % (client, sequence) + b"x" * size_bytes
 
 
 def change_command(client: int, sequence: int, *numbers: str) -> bytes:
-    """Let these be the members; "4L" is a learner."""
+    """Let these be the members; "4L" is a learner, "4M" a voter that has moved."""
     return b"%d %d members %s" % (client, sequence, " ".join(numbers).encode())
 
 
@@ -117,18 +122,14 @@ class CellJournal:
     def told(self, payload: bytes) -> None:
         self.was_told.append(payload)
 
-    def plan_change(self, command: bytes) -> ConfChange | bytes:
+    def plan_change(self, command: bytes) -> Plan | bytes:
         client, sequence, _, *numbers = command.split(b" ")
         if int(sequence) != self._last.get(client, 0) + 1:
             return REFUSED + b"REPEATED " + command
-        members = [
-            member(int(number.rstrip(b"L")), Role.LEARNER if number.endswith(b"L") else Role.VOTER)
-            for number in numbers
-        ]
         configuration = self._configuration()
-        roster = self.roster.after(members, configuration.highest_id)
+        roster = self.roster.after(map(_member_named, numbers), configuration.highest_id)
         encoded = roster.encode()
-        return change(roster, configuration, MADE + _LENGTH.pack(len(encoded)) + encoded + command)
+        return Plan(change(roster, configuration, MADE + _LENGTH.pack(len(encoded)) + encoded + command), roster)
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
         return REFUSED + refusal.name.encode() + b" " + command

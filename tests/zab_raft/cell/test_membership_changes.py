@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.zab_raft.cell.cell import Cell
 from tests.zab_raft.cell.journal import MADE, change_command, original
 
@@ -189,3 +191,57 @@ def test_a_new_leader_does_not_know_the_lag_of_a_member_that_died_before(quick_p
     for number in (2, 3):
         dead = cell[number].replica.members()[0]
         assert (dead.match_index, dead.lag_entries, dead.blocks) == (None, None, "not connected")
+
+
+def hang(cell: Cell, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    """As by SIGSTOP: its connections stand, and it takes nothing from them and stands for no election."""
+    monkeypatch.setattr(cell[number].replica, "received", lambda *_: None)
+    monkeypatch.setattr(cell[number].replica._running, "tick", lambda: None)
+    cell.run(3 * cell[number].replica._options.election_ms / 1000)
+
+
+def test_a_member_that_hangs_is_not_counted_on(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cell = Cell(quick_path).start()
+    cell.settle()
+    hang(cell, monkeypatch, 2)
+    assert [each.blocks for each in cell[1].replica.members()] == ["", "connected, but does not answer", ""]
+    assert change(cell, 1, "1", "2").startswith(b"refused NO_QUORUM")
+    monkeypatch.undo()
+    cell.settle()
+    assert change(cell, 1, "1", "2").startswith(MADE)
+
+
+def test_a_member_that_has_nothing_is_not_promoted_however_short_the_log(quick_path: Path) -> None:
+    cell = Cell(quick_path, members=1).start()
+    change(cell, 1, "1", "2")
+    cell.network.snapshots_work = False
+    cell.join(2)
+    cell.run(2)
+    assert voters(cell) == {1}
+    cell.write(1)
+    cell.network.snapshots_work = True
+    cell.run_until(lambda: voters(cell) == {1, 2})
+
+
+def test_a_member_that_moves_is_not_counted_on(quick_path: Path) -> None:
+    cell = Cell(quick_path).start()
+    cell.settle()
+    assert change(cell, 1, "1", "2M", "3M").startswith(b"refused NO_QUORUM")
+    cell[3].kill()
+    cell.run(0.1)
+    assert change(cell, 1, "1", "2M", "3").startswith(b"refused NO_QUORUM")
+    assert change(cell, 1, "1M", "2", "3").startswith(b"refused NO_QUORUM")
+    assert change(cell, 1, "1", "2", "3M").startswith(MADE)
+
+
+def test_the_only_voter_may_move(quick_path: Path) -> None:
+    assert change(Cell(quick_path, members=1).start(), 1, "1M").startswith(MADE)
+
+
+@pytest.mark.parametrize("members", [("2", "3"), ("1L", "2", "3")])
+def test_m7_nobody_waits_for_a_leader_that_was_voted_out(quick_path: Path, members: tuple[str, ...]) -> None:
+    cell = Cell(quick_path).start()
+    cell.settle()
+    change(cell, 2, *members)
+    cell.run(cell[2].replica._options.election_ms / 1000 / 2)
+    assert cell[2].replica.leads or cell[3].replica.leads

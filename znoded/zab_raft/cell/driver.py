@@ -260,6 +260,13 @@ class CellDriver:
         self._look_at_disk()
         self._turn()
 
+    def _replace_leader(self, node: Node) -> None:
+        """The leader is known to lead no more: the voters stand in turn, without waiting for an election timeout."""
+        others = sorted(node.configuration.voters - {node.leader})
+        node.forget_leader()
+        if node.id in others:
+            self._candidacy.announce(others.index(node.id), len(others))
+
     def _stand(self) -> None:
         node = self._running
         if not self._failed and node.leader == NOBODY and node.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
@@ -336,11 +343,14 @@ class CellDriver:
 
     def _apply_change(self, node: Node, entry: Entry) -> None:
         command = ConfChange.decode(entry.data).context
+        leader_decided = node.leader in node.configuration.deciders
         if command:
             self._apply_commands(node, entry.index, [command])
         else:
             node.applied(entry.index)
         self._members_changed()
+        if leader_decided and node.leader not in (NOBODY, *node.configuration.deciders):
+            self._replace_leader(node)
         self._wake()  # another quorum may have committed what gathered proposals waited for
 
     def _apply_term_start(self, node: Node, entry: Entry) -> None:

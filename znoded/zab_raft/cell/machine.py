@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from znoded.zab_raft.cell.roster import Roster
 from znoded.zab_raft.checkpoint import ReadTable
@@ -17,6 +17,13 @@ class Refusal(Enum):
     PENDING = "the last change of the members is not finished"
     NO_QUORUM = "too few of the voters that there would be are connected and up to date"
     IMPOSSIBLE = "the members cannot be changed so"
+
+
+class Plan(NamedTuple):
+    """A change of the members: for the core, with a command as its context, and the roster that it leads to."""
+
+    change: ConfChange
+    roster: Roster
 
 
 class CellMachine(StateMachine, Protocol):
@@ -58,8 +65,8 @@ class CellMachine(StateMachine, Protocol):
     def told(self, payload: bytes) -> None:
         """At the leader: a member told this with `tell_leader`."""
 
-    def plan_change(self, command: bytes) -> ConfChange | bytes:
-        """What a client's change comes to, in the state as it is: a change with a command as its context.
+    def plan_change(self, command: bytes) -> Plan | bytes:
+        """What a client's change comes to, in the state as it is.
 
         Or a command that refuses it, which is proposed instead. A command may come twice: a change that was made
         already has to be refused.

@@ -15,6 +15,7 @@ from znoded.zab_raft.cell.server_lines import Role
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.progress import Mode, Progress
+from znoded.zab_raft.core.quorum import VoteResult, joint_vote
 
 #: A member that lacks no more than this has caught up: it gets the rest before anybody waits for it.
 CAUGHT_UP_ENTRIES = 1_000
@@ -46,10 +47,21 @@ def promotion(roster: Roster, configuration: Configuration, synced: Collection[i
 def synced(progress: Mapping[int, Progress], committed_index: int, connected: Callable[[int], bool]) -> frozenset[int]:
     """The members that a leader finds connected and up to date. `connected` is asked of itself too."""
     return frozenset(
-        member
-        for member, each in progress.items()
-        if connected(member) and each.mode is not Mode.SNAPSHOT and _lag(each, committed_index) <= CAUGHT_UP_ENTRIES
+        member for member, each in progress.items() if connected(member) and not _lacks(each, committed_index)
     )
+
+
+def keeps_quorum(after: Configuration, synced: Collection[int], before: Roster, wanted: Roster) -> bool:
+    """Whether the cell goes on behind a change to this configuration and to the `wanted` roster.
+
+    Nobody reaches a member that moves until it is started at its new address; a voter that is alone needs nobody.
+    """
+    moving = {
+        raft_id
+        for raft_id in before.members.keys() & wanted.members.keys()
+        if before.members[raft_id].peer != wanted.members[raft_id].peer and after.deciders != {raft_id}
+    }
+    return joint_vote(after.voters, after.outgoing, dict.fromkeys(set(synced) - moving, True)) is VoteResult.WON
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,12 +137,19 @@ def _blocks(phase: str, connected: bool, progress: Progress | None, committed_in
         return "not connected" + (
             ": it becomes a voter once it is there and has caught up" if phase == "joining" else ""
         )
-    if progress is None:
-        return ""
+    return "" if progress is None else _lacks(progress, committed_index)
+
+
+def _lacks(progress: Progress, committed_index: int) -> str:
+    """Why a member that is connected cannot be counted on; empty if it can."""
     if progress.mode is Mode.SNAPSHOT:
         return "takes a snapshot"
+    if progress.is_silent:
+        return "connected, but does not answer"
     lag = _lag(progress, committed_index)
-    return f"catches up: {lag} entries behind" if lag > CAUGHT_UP_ENTRIES else ""
+    # However few entries a member lacks that has none of them: a whole state may be on its way to it.
+    is_behind = lag > CAUGHT_UP_ENTRIES or (lag and not progress.match_index)
+    return f"catches up: {lag} entries behind" if is_behind else ""
 
 
 def _lag(progress: Progress, committed_index: int) -> int:

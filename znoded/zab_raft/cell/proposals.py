@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
-from znoded.zab_raft.cell.machine import CellMachine, Refusal
+from znoded.zab_raft.cell.machine import CellMachine, Plan, Refusal
+from znoded.zab_raft.cell.membership import keeps_quorum
 from znoded.zab_raft.cell.own_proposals import ChangeRequest, OwnProposals, Proposal
-from znoded.zab_raft.core.conf_change import ConfChange, changed
+from znoded.zab_raft.core.conf_change import changed
 from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.core.quorum import VoteResult, vote
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica import BATCH_BYTES_LIMIT
@@ -126,13 +126,13 @@ class Proposals:
             node.propose([self._machine.refused_change(command, refusal)])
         self._waiting.popleft()
 
-    def _try_change(self, node: Node, change: ConfChange) -> Refusal | None:
+    def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
         """Propose the change, or say why not. Raises Refused if it can be proposed later."""
         try:
-            after = changed(node.configuration, change)
-            if vote(after.voters, dict.fromkeys(self._synced(), True)) is not VoteResult.WON:
+            after = changed(node.configuration, plan.change)
+            if not keeps_quorum(after, self._synced(), self._machine.roster, plan.roster):
                 return Refusal.NO_QUORUM
-            node.propose_change(change)
+            node.propose_change(plan.change)
         except Refused as refused:
             if refused.reason is Reason.CHANGE_PENDING:
                 return Refusal.PENDING

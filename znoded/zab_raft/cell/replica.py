@@ -262,10 +262,7 @@ class CellReplica(CellDriver):
         node = self._node
         if node is None or self._failed or raft_id != node.leader:
             return
-        node.forget_leader()
-        others = sorted(node.configuration.voters - {raft_id})
-        if node.id in others:
-            self._candidacy.announce(others.index(node.id), len(others))
+        self._replace_leader(node)
         self._wake()
 
     def unreachable(self, raft_id: int) -> None:

@@ -111,7 +111,7 @@ class Leadership:
         """A part of a snapshot was taken there: it lives, and the snapshot gets its time anew."""
         progress = self.progress.get(member)
         if progress is not None:
-            progress.recently_active = True
+            progress.heard()
             progress.snapshot_ticks = 0
 
     def snapshot_finished(self, member: int, delivered: bool) -> None:
@@ -120,7 +120,7 @@ class Leadership:
         if progress is None or progress.mode is not Mode.SNAPSHOT:
             return
         if delivered:
-            progress.recently_active = True
+            progress.heard()
             progress.become_probe()
         else:
             progress.snapshot_failed()
@@ -160,7 +160,7 @@ class Leadership:
         progress = self.progress.get(response.sender)
         if progress is None:
             return
-        progress.recently_active = True
+        progress.heard()
         if response.rejected:
             self._on_rejection(progress, response)
         else:
@@ -170,7 +170,7 @@ class Leadership:
         progress = self.progress.get(response.sender)
         if progress is None:
             return
-        progress.recently_active = True
+        progress.heard()
         progress.heartbeat_answered()
         if (
             progress.mode is Mode.PROBE
@@ -390,7 +390,8 @@ class Leadership:
     def _quorum_is_active(self) -> bool:
         active = {member: progress.recently_active for member, progress in self.progress.items()}
         active[self._raft.id] = True
-        for progress in self.progress.values():
+        for member, progress in self.progress.items():
+            progress.is_silent = not active[member]
             progress.recently_active = False
         return self._is_quorum(active)
 

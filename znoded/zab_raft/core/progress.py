@@ -35,6 +35,8 @@ class Progress:
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
         self.recently_active = recently_active
+        #: It has not answered for a whole election timeout, though its connection may stand.
+        self.is_silent = False
         self.window = window
 
     @property
@@ -45,6 +47,11 @@ class Progress:
     @property
     def may_send(self) -> bool:
         return self.mode is not Mode.SNAPSHOT and not self.paused
+
+    def heard(self) -> None:
+        """The member answered something."""
+        self.recently_active = True
+        self.is_silent = False
 
     def heartbeat_answered(self) -> None:
         """What was sent before may be lost, so that something may be sent again: once for a heartbeat of the clock.
