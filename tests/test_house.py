@@ -43,7 +43,7 @@ MAY_IMPORT = {
     "reactor": set(),
     "members": set(),
     "recover": {"still_there", "tree", "zab_raft"},
-    "still_there": {"zab_raft"},
+    "still_there": {"addresses", "zab_raft"},
     "command": {"config", "members", "recover"},
     "service": {"server", "admin", "config", "exit", "garbage_collection", "reactor"},
 }

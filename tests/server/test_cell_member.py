@@ -9,9 +9,13 @@ from typing import Any
 import pytest
 from twisted.internet.testing import MemoryReactorClock
 
-from tests.server.harness import Client, HandReplica, House, create, exists, ping
+from tests.jute.factory import frame, i8, request, string, strings
+from tests.server.harness import Client, HandReplica, House, close, create, exists, ping
 from znoded.config import parse
+from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
+from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
 from znoded.server import cell_member
 from znoded.server.cell_member import CellMember
@@ -20,7 +24,9 @@ from znoded.server.readiness import PATIENCE_S
 from znoded.server.session_reports import TELL_AGAIN_MS
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
+from znoded.tree.sessions import session_password
 from znoded.tree.tree import Tree
+from znoded.zab_raft.cell.survivor import INDEX_LEAP
 
 TICK_MS = 2_000
 PATIENCE_MS = 3_000
@@ -37,6 +43,7 @@ class FollowingReplica(HandReplica):
     leads = False
     has_leader = True
     reaches_leader = True
+    leader_silent_ms = 0
 
     leader = 2
 
@@ -165,6 +172,68 @@ def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_aw
     house.pass_time(1)
     assert client.transport.aborted
     assert house.member.turns_clients_away
+
+
+def test_a_client_with_a_short_session_is_sent_away_while_it_can_still_keep_it(house: FollowersHouse) -> None:
+    short, long = house.client(timeout_ms=4_000), house.client(timeout_ms=10_000)
+    house.replica.reaches_leader = False
+    house.replica.leader_silent_ms = 2_000
+    house.pass_time(0)
+    assert not short.transport.aborted
+    house.replica.leader_silent_ms = 2_001
+    house.pass_time(1)
+    assert (short.transport.aborted, long.transport.aborted) == (True, False)
+
+
+def read_only_client(house: FollowersHouse, session_id: int = 0, password: bytes = bytes(16)) -> Client:
+    """One that comes, with the read-only flag, when the member is cut off."""
+    house.replica.reaches_leader, house.replica.confirms = False, None
+    house.pass_time(0)
+    house.pass_time(PATIENCE_MS + 1)
+    client = house.connect()
+    client.send(frame(ConnectRequest(0, 0, 10_000, session_id, password, True).encode()))
+    client.established()
+    return client
+
+
+def test_a_read_only_client_is_refused_a_sync_and_served_on(house: FollowersHouse) -> None:
+    client = read_only_client(house)
+    client.send(request(1, Op.SYNC, string(b"/")), exists(2, b"/"))
+    assert client.replies() == [(1, ErrorCode.NOT_READ_ONLY), (2, ErrorCode.OK)]
+
+
+def test_a_member_that_is_cut_off_calls_only_those_sessions_expired_that_it_saw_end(house: FollowersHouse) -> None:
+    living, ended = house.client(), house.client()
+    ended.send(close(1))
+    house.replica.commit()
+    newer_id = ended.session_id + 1
+    newer_password = session_password(house.member.tree.cell_secret, newer_id)
+    assert read_only_client(house, living.session_id, living.password).session_id == living.session_id
+    assert read_only_client(house, newer_id, newer_password).session_id == newer_id
+    assert read_only_client(house, newer_id, living.password).session_id == 0
+    assert read_only_client(house, ended.session_id, ended.password).session_id == 0
+
+
+def test_a_write_that_waited_until_the_member_stops_is_left_open_and_is_no_error(
+    house: FollowersHouse, client: Client
+) -> None:
+    house.replica.confirms = None
+    client.send(exists(1, b"/"), create(2, b"/a"), exists(3, b"/"))
+    house.member.serving = house.replica.writable = False
+    house.replica.asked.pop()(True)
+    assert client.replies() == [(1, ErrorCode.OK)]
+    assert client.is_closed
+
+
+def test_all_watches_fire_that_were_set_before_a_majority_was_lost(house: FollowersHouse, client: Client) -> None:
+    lost_zxid = house.member.zxid + 5
+    house.replica._index += INDEX_LEAP
+    house.client()
+    root = strings(b"/")
+    client.send(request(-8, Op.SET_WATCHES, i8(lost_zxid), root, strings(), root))
+    assert client.replies() == [(-1, EventType.NODE_DATA_CHANGED), (-1, EventType.NODE_CHILDREN_CHANGED), (-8, 0)]
+    client.send(request(-8, Op.SET_WATCHES, i8(house.member.zxid), root, strings(), root))
+    assert client.replies() == [(-8, 0)]
 
 
 def test_it_takes_clients_again_when_it_reaches_the_same_leader(house: FollowersHouse) -> None:

@@ -48,10 +48,13 @@ from znoded.zab_raft.peers.peers import PeerHandler, Peers, Tls
 
 log = Logger()
 
-#: Without a leader for so many ticks a member sends its clients away, so that those with the shortest timeout, of two
-#: ticks, have time to come back to another one; but not before an election can have ended.
+#: Without a leader for so many ticks a member is cut off and sends its clients away; but not before an election can
+#: have ended.
 LEADERLESS_TICKS = 1.5
 LEADERLESS_ELECTIONS = 2
+#: A client is sent away sooner, when the leader has been silent for this part of its session's timeout: there may be
+#: one elsewhere that counts, and the client needs the rest of the time to get there.
+LEADERLESS_TIMEOUT_SHARE = 0.5
 
 #: What a member does, by its mode, in the words of ZooKeeper's `zk_peer_state`.
 PEER_STATES = {
@@ -251,6 +254,11 @@ class CellMember(Member):
             # Those that are content with what is known here stay; but not for longer than their sessions do elsewhere.
             silent_ms = now_ms - self._leaderless_since_ms
             self._abort_clients(lambda each: each.live is not None and silent_ms > each.live.timeout_ms)
+        else:
+            at_risk_ms = self.cell.leader_silent_ms / LEADERLESS_TIMEOUT_SHARE
+            self._abort_clients(
+                lambda each: each.live is not None and each.live.timeout_ms < at_risk_ms and not each.is_serializable
+            )
 
     def _abort_clients(self, are_meant: Callable[[ClientConnection], bool]) -> None:
         for connection in self.admission:

@@ -19,7 +19,7 @@ from znoded.server.replies import connect_frame
 from znoded.server.sessions import LiveSession
 from znoded.server.wall_clock import wall_ms
 from znoded.tree.proposals import attach_session, new_session
-from znoded.tree.sessions import MARK_BITS, PASSWORD_BYTES, attach_member, next_attach
+from znoded.tree.sessions import MARK_BITS, PASSWORD_BYTES, attach_member, next_attach, password_if_not_over
 
 if TYPE_CHECKING:
     from znoded.server.member import Member
@@ -238,9 +238,9 @@ class Handshake:
     def _open_read_only(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
         """Serve a client that asked for it with what is known here. It keeps its session if it has one."""
         member = self._member
-        session = member.tree.sessions.get(request.session_id)
-        if session is not None and hmac.compare_digest(session.password, request.password or b""):
-            session_id, password = session.id, session.password
+        password = password_if_not_over(member.tree, request.session_id)
+        if password is not None and hmac.compare_digest(password, request.password or b""):
+            session_id = request.session_id
         elif request.session_id:
             self._turn_away(connection)
             return

@@ -36,6 +36,7 @@ from znoded.tree.proposals import new_term
 from znoded.tree.sessions import SESSION_NUMBER_BITS, as_long
 from znoded.tree.tree import Tree
 from znoded.watches.table import Watches
+from znoded.zab_raft.cell.survivor import is_before_a_leap
 from znoded.zab_raft.replica import Replica
 from znoded.zab_raft.storage_options import StorageOptions
 
@@ -252,6 +253,10 @@ class Member:
     def zxid(self) -> int:
         """The zxid of the last change applied here."""
         return self.tree.zxid
+
+    def may_have_lost(self, seen_zxid: int) -> bool:
+        """Whether a client that has seen this zxid may know of writes that were lost with a majority of the cell."""
+        return is_before_a_leap(seen_zxid, self.tree.zxid)
 
     def next_session_id(self) -> int:
         """A session id never used before: the member's number, 40 bits of the clock, 16 to count (protocol 1.6).

@@ -166,8 +166,12 @@ class Pipeline:
                             may_stall = True
                             break
                         continue
-                    # Who is content with serializable reads waits only for a sync.
-                    if op in gated and (op == SYNC or not connection.is_serializable) and gate is not None:
+                    # Who is content with serializable reads waits only for a sync, which is refused if it is read-only.
+                    if (
+                        op in gated
+                        and not (connection.is_read_only if op == SYNC else connection.is_serializable)
+                        and gate is not None
+                    ):
                         gate.hold(connection, data[position:])
                         position = end
                         if connection.live is not None:
@@ -342,8 +346,7 @@ class Pipeline:
         elif op == Op.RECONFIG and self._member.replica.writable:
             self._reconfig(connection, xid, record)
         elif op in CHANGES or op in connection.writes:  # of the member's own sessions, a TXN is one
-            # The disk is full. No code stands for that; this one is known to every client and ends none's connection.
-            self._refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
+            self._decline_write(connection, xid)
         else:
             # An operation that does not exist, or that is not a client's to ask for (createSession, deleteContainer, a
             # lone check).
@@ -384,6 +387,15 @@ class Pipeline:
     def _refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
         """Answer with an error, in turn."""
         self._in_turn(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
+
+    def _decline_write(self, connection: ClientConnection, xid: int) -> None:
+        """The log does not take it."""
+        if self._member.serving:
+            # The disk is full. No code stands for that; this one is known to every client and ends none's connection.
+            self._refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
+        else:
+            # The member stops. A client asks again, at another one, what a lost connection left open; not an error.
+            self._in_turn(connection, xid, _hang_up, b"")
 
     def answer_waiting(self, connection: ClientConnection, despite_block: bool = False) -> None:
         """Answer what stands at the head of the queue, up to the next write that is not applied yet.
@@ -451,7 +463,7 @@ class Pipeline:
             return
         live = connection.live
         if live is None or not connection.owns_session or not self._member.replica.writable:
-            self._refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
+            self._decline_write(connection, xid)
             return
         live.closing = True
         connection.waiting().append((xid, None, time.monotonic()))
@@ -470,4 +482,9 @@ def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
 def _send_last(connection: ClientConnection, xid: int, frame: bytes) -> None:
     """The same, and close the connection behind it."""
     connection.put(frame)
+    connection.finish()
+
+
+def _hang_up(connection: ClientConnection, xid: int, record: bytes) -> None:
+    """Close the connection without an answer."""
     connection.finish()

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
     from znoded.server.member import Member
 
+#: Who has seen no more than this is told that everything has changed.
+BEFORE_ALL_ZXID = -1
+
 
 class TreeAsSeen:
     """A tree as one client may see it (the `TreeView` of catching up)."""
@@ -80,7 +83,7 @@ def set_watches(member: Member, connection: ClientConnection, request: SetWatche
         member.watches,
         connection,
         TreeAsSeen(member.tree, connection.identities),
-        request.relative_zxid,
+        BEFORE_ALL_ZXID if member.may_have_lost(request.relative_zxid) else request.relative_zxid,
         data=data,
         exist=exist,
         child=child,

@@ -85,6 +85,15 @@ def session_password(cell_secret: bytes, session_id: int) -> bytes:
     return mac.digest()[:PASSWORD_BYTES]
 
 
+def password_if_not_over(tree: Tree, session_id: int) -> bytes | None:
+    """The password of a session that is there, or that may have begun behind this state; None if it has ended."""
+    session = tree.sessions.get(session_id)
+    if session is not None:
+        return session.password
+    member, number = split_id(session_id)
+    return session_password(tree.cell_secret, session_id) if number > tree.session_numbers.get(member, 0) else None
+
+
 @lru_cache(maxsize=1)
 def _keyed(cell_secret: bytes) -> hmac.HMAC:
     """An HMAC to be copied: to set one up takes longer than to use it."""

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.admin.api.house import ApiHouse, HttpClient, b64
+from znoded.zab_raft.cell.survivor import INDEX_LEAP
 
 Fields = dict[str, Any]
 ALICE = "alice:secret"
@@ -100,6 +101,13 @@ def test_a_past_that_is_gone_is_named_with_the_oldest_there_is(house: ApiHouse) 
     house.member.tree.history.oldest = house.member.zxid
     status, content = house.ask("watch?key=/a&after=1")
     assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", house.member.zxid)
+
+
+def test_no_watch_goes_on_from_before_the_loss_of_a_majority(house: ApiHouse) -> None:
+    lost = house.member.zxid + 5
+    house.replica._index += INDEX_LEAP
+    house.put("/a")
+    assert house.refused(f"watch?key=/a&after={lost}") == "compacted"
 
 
 def test_progress_is_told_after_all_before_it(house: ApiHouse) -> None:

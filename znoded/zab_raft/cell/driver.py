@@ -122,6 +122,7 @@ class CellDriver:
         self._gathering = Gathering(reactor, self._wake)
         self._reads = ReadBarrier()
         self._told_leader = (NOBODY, 0)
+        self._leader_heard_s = reactor.seconds()
         self._arrival: Arrival | None = None
         self._is_replaced = False  # the checkpoint, by one that the machine does not have yet
 
@@ -252,6 +253,8 @@ class CellDriver:
         if self._failed:
             return
         node = self._running
+        if node.role is Role.LEADER:
+            self._leader_heard_s = self._reactor.seconds()
         self._guarded(node.tick)
         self._reads.tick()
         if node.checkpoint_wanted and not self._checkpointer.is_stuck:

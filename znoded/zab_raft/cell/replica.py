@@ -61,6 +61,11 @@ class CellReplica(CellDriver):
         return self._number(self._node.leader) if self._node else 0
 
     @property
+    def has_entered(self) -> bool:
+        """It is in its cell: `start` does not wait for the others any more."""
+        return self._node is not None
+
+    @property
     def has_leader(self) -> bool:
         return self._node is not None and self._node.leader != NOBODY
 
@@ -68,6 +73,11 @@ class CellReplica(CellDriver):
     def reaches_leader(self) -> bool:
         """There is a leader, and what is meant for it has a way there."""
         return self._node is not None and self.has_leader and self._is_connected(self._node.leader)
+
+    @property
+    def leader_silent_ms(self) -> int:
+        """How long ago a leader was heard, or this member led."""
+        return int((self._reactor.seconds() - self._leader_heard_s) * 1000)
 
     @property
     def outstanding(self) -> int:
@@ -238,6 +248,8 @@ class CellReplica(CellDriver):
         node = self._node
         if node is None or self._failed:
             return
+        if raft_id == node.leader:
+            self._leader_heard_s = self._reactor.seconds()
         if isinstance(record, Forward):
             self._proposals.take_forwarded(node, record.term, record.commands)
         elif isinstance(record, Change):

@@ -45,6 +45,11 @@ from znoded.zab_raft.peers.identity import CELL_ID_BYTES
 INDEX_LEAP = 1 << 40
 
 
+def is_before_a_leap(seen_index: int, index: int) -> bool:
+    """Whether a new cell began between the two, so that what was seen at the first may be lost."""
+    return index - seen_index > INDEX_LEAP // 2
+
+
 class SurvivingMachine(Protocol):
     """The part of a cell's state machine that is needed here; see `CellMachine`."""
 
