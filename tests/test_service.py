@@ -16,8 +16,9 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogEvent, globalLogPublisher
 
+from tests.cell_processes import CellProcesses
 from tests.server.test_cell_member import COUNTERS
-from tests.server_process import ROOT, TWISTD, ServerProcess, free_port
+from tests.server_process import POLL_INTERVAL_S, ROOT, START_TIMEOUT_S, TWISTD, ServerProcess, free_port
 from znoded import service
 from znoded.command import main
 from znoded.config import Config, parse
@@ -231,6 +232,22 @@ def test_twistd_serves_and_ends_in_good_order_on_sigterm(znoded_server: Callable
     assert server.serves()
     assert server.stop() == -signal.SIGTERM
     assert "Server Shut Down." in server.log_path.read_text()
+
+
+def test_a_member_that_waits_for_its_cell_ends_on_sigterm(tmp_path: Path) -> None:
+    member = CellProcesses(tmp_path, lambda _number: "")[0]
+    member.launch()
+    try:
+        deadline_s = time.monotonic() + START_TIMEOUT_S
+        while "not in a cell yet" not in member.log_path.read_text():
+            assert time.monotonic() < deadline_s
+            time.sleep(POLL_INTERVAL_S)
+    finally:
+        member.stop()
+    log = member.log_path.read_text()
+    assert "Server Shut Down" in log
+    assert "cannot start" not in log
+    assert "Traceback" not in log
 
 
 def test_every_metric_of_a_member_is_documented(znoded_server: Callable[..., ServerProcess]) -> None:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.application.service import MultiService, Service
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.endpoints import serverFromString
 from twisted.logger import Logger
 from twisted.python import usage
@@ -143,12 +143,16 @@ class MemberService(Service):
 
     def _failed(self, failure: Failure) -> None:
         """Errors of the system and those with a class of their own say what is wrong; any other needs its traceback."""
+        if failure.check(CancelledError):
+            return  # by `_stop`
         if failure.type.__module__ == "builtins" and not failure.check(OSError):
             log.failure("the member cannot start", failure)
         exit_in_failure(self._reactor, f"the member cannot start: {failure.getErrorMessage()}")
 
     async def _stop(self) -> None:
         if self._starting:
+            if isinstance(self._member, CellMember) and not self._member.cell.has_entered:
+                self._starting.cancel()  # it waits for the others of its cell, which may never come
             await self._starting
         if self._api_port:
             await maybeDeferred(self._api_port.stopListening)
