@@ -43,6 +43,12 @@ def test_the_grace_ends_it_sooner_than_the_session_would() -> None:
     assert lease.standing(105.0) is Standing.LOST
 
 
+def test_the_grace_runs_in_a_silence_too() -> None:
+    lease = tenure(grace_s=1.0)
+    assert lease.standing(105.9) is Standing.JEOPARDY
+    assert lease.standing(106.0) is Standing.LOST
+
+
 def test_the_session_ends_it_sooner_than_the_grace_would() -> None:
     lease = tenure(grace_s=45.0)
     lease.contact_lost(102.0)
@@ -63,7 +69,7 @@ def test_lost_is_final() -> None:
 def test_it_knows_when_to_look_again() -> None:
     lease = tenure(grace_s=1.0)
     assert lease.changes_in_s(100.0) == 5.0
-    assert lease.changes_in_s(106.0) == 4.0
+    assert lease.changes_in_s(105.5) == 0.5
     lease.contact_lost(101.0)
     assert lease.changes_in_s(101.0) == 1.0
     assert lease.changes_in_s(200.0) == 0.0

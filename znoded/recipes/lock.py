@@ -112,7 +112,7 @@ class FencedWriteLock(FencedLock):
 
 
 class FencedReadLock(FencedLock):
-    """The shared side: any number of readers hold it together, and no writer, whether Kazoo's, Curator's or ours.
+    """The shared side: any number of readers hold it together, and nobody whom a FencedLock excludes.
 
     A reader queues behind a writer that waits, which is not starved so. The tokens of readers that hold the lock
     together differ; that of every writer behind them is greater.

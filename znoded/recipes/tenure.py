@@ -40,8 +40,8 @@ class Tenure:
     @property
     def ends_s(self) -> float:
         """When it is lost unless contact is made before."""
-        session_s = self._heard_s + self._session_timeout_s
-        return session_s if self._contact_lost_s is None else min(session_s, self._contact_lost_s + self._grace_s)
+        jeopardy_s = self._silent_s if self._contact_lost_s is None else min(self._silent_s, self._contact_lost_s)
+        return min(self._heard_s + self._session_timeout_s, jeopardy_s + self._grace_s)
 
     def standing(self, now_s: float) -> Standing:
         """What holds now. Once this was LOST it stays so."""
