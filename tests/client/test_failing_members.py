@@ -170,6 +170,34 @@ def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before() -> None
     assert [asked.fields["timeout_ms"] > 0 for asked in second.asked_for("lock/acquire")] == [True, False]
 
 
+def test_a_lock_is_asked_for_again_when_an_earlier_request_took_its_place() -> None:
+    cell = FakeCell(1)
+    (member,) = cell.members
+    client = cell.client()
+    locking = cell.start(client.lock(session_of(cell, client), "/lock"))
+    cell.let_pass(1)
+    member.answers["lock/acquire"] = ACQUIRED
+    content = json.dumps(refused("superseded")[1]).encode()
+    (waiting,) = member.streams
+    waiting.deliver(b"HTTP/1.1 409 A\r\nContent-Length: %d\r\n\r\n%s" % (len(content), content))
+    assert cell.result(locking).token == 5
+    first, second = member.asked_for("lock/acquire")
+    assert first.fields["contender"] == second.fields["contender"]
+
+
+def test_only_what_may_be_repeated_goes_to_another_member_when_its_outcome_is_unknown() -> None:
+    cell = FakeCell(2)
+    cut_off, well = cell.members
+    client = cell.client()
+    held = Held(client, session_of(cell, client), "/lock", "/lock/1", 5)
+    cut_off.answers["txn"] = cut_off.answers["lock/release"] = refused("outcome_unknown")
+    well.answers["lock/release"] = 200, {"released": True}
+    with pytest.raises(ApiError, match="outcome_unknown"):
+        cell.result(client.put("/a", b""))
+    assert not well.asked_for("txn")
+    assert cell.result(held.release())
+
+
 def test_a_session_is_kept_alive_though_a_proxy_answers_for_a_member() -> None:
     cell = FakeCell(2)
     client = cell.client()

@@ -274,7 +274,7 @@ class Client:
                 self._keep(member, stream, exchange)
                 if not isinstance(answer, ApiError):
                     return answer
-                if answer.code not in TRY_ELSEWHERE:
+                if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
                     raise answer
                 failure = answer
             await pauses.next(member, failure)

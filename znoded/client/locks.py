@@ -68,32 +68,35 @@ class Held:
 
 async def acquire(client: Client, session: Session, lock: str, timeout_s: float, value: bytes, acl: Acl | None) -> Held:
     """Stand in line until the lock is there, at whichever member; one contender, one place in line."""
-    deadline_s = client.io.now_s() + timeout_s
     contender = secrets.token_hex(16)
     fields: dict[str, Any] = {"session": session.secret, "lock": lock, "contender": contender, "value": encoded(value)}
     if acl is not None:
         fields["acl"] = acl
     try:
-        while True:
-            is_in_time = client.io.now_s() < deadline_s
-            try:
-                answer = await client.call("lock/acquire", fields, wait_until_s=deadline_s)
-            except ApiError as error:
-                if error.code == "outcome_unknown" and is_in_time:
-                    continue
-                raise
-            return Held(client, session, lock, answer["key"], answer["token"])
+        return await _ask(client, session, fields, timeout_s)
     except BaseException as error:
         if isinstance(error, ApiError) and error.code in NOT_IN_LINE:
             raise
-        client.io.spawn(_withdraw(client, session, lock, fields))
+        client.io.spawn(_withdraw(client, session, fields))
         raise
 
 
-async def _withdraw(client: Client, session: Session, lock: str, fields: dict[str, Any]) -> None:
+async def _ask(client: Client, session: Session, fields: dict[str, Any], timeout_s: float) -> Held:
+    """Ask until no earlier request, which broke off and goes on at its member, is in the way: each is so once."""
+    deadline_s = client.io.now_s() + timeout_s
+    while True:
+        try:
+            answer = await client.call("lock/acquire", fields, wait_until_s=deadline_s)
+        except ApiError as error:
+            if error.code != "superseded":
+                raise
+        else:
+            return Held(client, session, fields["lock"], answer["key"], answer["token"])
+
+
+async def _withdraw(client: Client, session: Session, fields: dict[str, Any]) -> None:
     """Leave the line, where a member that is gone may have left this contender: ask for what is there at once."""
     try:
-        answer = await client.call("lock/acquire", {**fields, "timeout_ms": 0})
-        await Held(client, session, lock, answer["key"], answer["token"]).release()
+        await (await _ask(client, session, fields, 0)).release()
     except (ApiError, Unavailable):
         pass  # it has left the line, or goes with the session

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from tests.admin.api.house import ApiHouse, HttpClient, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, Client, create
+from znoded.admin.api.backend import Backend
 from znoded.admin.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
 
@@ -159,8 +160,73 @@ def test_an_attempt_that_was_taken_over_hears_of_it(house: ApiHouse, session: st
     first = acquire(house, session, contender=contender(1))
     second = acquire(house, session, contender=contender(1))
     release(house, other, held)
-    assert first.answer()[1]["error"]["code"] == "lock_lost"
+    assert first.answer()[1]["error"]["code"] == "superseded"
     assert token(second)
+
+
+def test_who_was_taken_over_is_not_told_that_it_has_left_the_line(house: ApiHouse, session: str, other: str) -> None:
+    token(acquire(house, other))
+    first = acquire(house, session, timeout_ms=1_000, contender=contender(1))
+    acquire(house, session, contender=contender(1))
+    house.pass_time(1.5)
+    assert first.answer()[1]["error"]["code"] == "superseded"
+
+
+def break_off_while_taking_over(house: ApiHouse, session: str) -> None:
+    client = house.dial()
+    client.send("lock/acquire", {"session": session, "lock": LOCK, "contender": contender(1)})
+    assert house.replica.collected
+    client.drop()
+    house.settle()
+
+
+def test_who_goes_away_while_it_takes_a_place_over_leaves_the_line(house: ApiHouse, session: str, other: str) -> None:
+    token(acquire(house, other))
+    first = acquire(house, session, contender=contender(1))
+    break_off_while_taking_over(house, session)
+    first.drop()
+    house.settle()
+    assert len(children(house)) == 1
+
+
+def test_a_request_that_comes_late_never_takes_the_lock_from_its_holder(
+    house: ApiHouse, session: str, other: str
+) -> None:
+    held = token(acquire(house, session, contender=contender(1)))
+    waiting = acquire(house, other)
+    break_off_while_taking_over(house, session)
+    assert not waiting.is_answered
+    assert release(house, session, held)
+    assert token(waiting)
+
+
+def test_a_request_that_was_held_up_until_the_release_does_not_take_the_lock_anew(
+    house: ApiHouse, session: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader_is_back: Deferred[None] = Deferred()
+    monkeypatch.setattr(Backend, "fresh", lambda _backend: leader_is_back)
+    late = acquire(house, session, contender=contender(1))
+    monkeypatch.undo()
+    assert release(house, session, token(acquire(house, session, contender=contender(1))))
+    leader_is_back.callback(None)
+    house.settle()
+    assert late.answer()[1]["error"]["code"] == "superseded"
+    assert children(house) == []
+    assert token(acquire(house, session, contender=contender(1)))
+
+
+def test_who_may_not_read_its_own_contender_can_still_leave(house: ApiHouse, session: str, other: str) -> None:
+    held = token(acquire(house, other))
+    acl = [{"scheme": "world", "id": "anyone", "perms": ["write"]}]
+    assert acquire(house, session, timeout_ms=0, acl=acl).answer()[1]["error"]["code"] == "lock_timeout"
+    release(house, other, held)
+    assert release(house, session, token(acquire(house, session, acl=acl)))
+    assert children(house) == []
+
+
+def test_the_path_of_a_lock_hides_no_holder(house: ApiHouse, session: str) -> None:
+    held = token(acquire(house, session, lock="/a__lock-b"))
+    assert house.done("lock/info", {"lock": "/a__lock-b"})["holder"]["token"] == held
 
 
 def test_what_an_earlier_request_creates_late_is_taken_over_as_well(house: ApiHouse, session: str, other: str) -> None:

@@ -14,7 +14,10 @@ REQUEST_BYTES = 4
 
 
 class Wish(NamedTuple):
-    """What is wanted: a lock, by a session; `contender` names the attempt, `value` is what others are told of it."""
+    """What is wanted: a lock, by a session; `contender` names the attempt, `value` is what others are told of it.
+
+    `asked_at` is the member's revision when the request came; None if no other request can have its `contender`.
+    """
 
     lock: bytes
     session: Session
@@ -22,6 +25,7 @@ class Wish(NamedTuple):
     value: bytes
     acl: Acls | None
     identities: Identities
+    asked_at: int | None
 
 
 class Attempt:
@@ -30,6 +34,9 @@ class Attempt:
     A client whose request broke off asks again with the same contender, maybe at another member, while the first one
     is not known to be gone there. So a contender belongs to one request: to the one that created it, which is in its
     name, until another takes it over, which its version tells. Only whose it is may take it away.
+
+    Nothing tells which request is the later one: an earlier one that was held up may come to take over what its client
+    holds by now. So what was first in line when it was taken over goes only by a release, or with its session.
     """
 
     def __init__(self, wish: Wish) -> None:
@@ -40,6 +47,8 @@ class Attempt:
         self.may_be_in_line = False
         #: Path -> the version with which it was taken over.
         self.taken: dict[bytes, int] = {}
+        #: Those of them that another request may have answered with the lock.
+        self.maybe_held: set[bytes] = set()
 
     def had(self, path: bytes) -> bool:
         """Whether it is, or was, one of this request's."""

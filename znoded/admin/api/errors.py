@@ -62,6 +62,13 @@ def no_such_key(key: str = "") -> ApiError:
     return ApiError("no_such_key", 404, "there is no such key, or no parent for it", action, key=key)
 
 
+def not_there(key: str, revision: int, consistency: str) -> ApiError:
+    """A key that is asked for is not there: an answer like any other, of a revision."""
+    action = "To learn when it comes, watch it after this revision."
+    message = f"there is no such key at revision {revision}"
+    return ApiError("no_such_key", 404, message, action, key=key, revision=revision, consistency=consistency)
+
+
 def session_expired() -> ApiError:
     """The session is over, or never was."""
     action = "Create a new session. What the old one held is free: its locks, elections and ephemeral keys."
@@ -120,9 +127,15 @@ def lock_timeout(lock: str) -> ApiError:
     return ApiError("lock_timeout", 409, "the lock was not free in time", action, lock=lock)
 
 
+def superseded(lock: str) -> ApiError:
+    """Another request with the same contender was at work. Only the client knows which of them counts."""
+    message = "another request with this contender took its place in line, or left it"
+    return ApiError("superseded", 409, message, "If this was your latest request, send it again.", lock=lock)
+
+
 def lock_lost(lock: str) -> ApiError:
-    """Somebody else deleted the contender's key, or set it, as a later request does that takes it over."""
-    message = "the key that stood in line for the lock was deleted, or written to by another"
+    """Somebody else deleted the contender's key."""
+    message = "the key that stood in line for the lock was deleted"
     action = "Acquire again, with the same contender if you chose one; find out who writes to keys below the lock."
     return ApiError("lock_lost", 409, message, action, lock=lock)
 

@@ -15,7 +15,8 @@ from znoded.admin.api.attempts import Attempt, Held, Wish
 from znoded.admin.api.backend import Backend, Committed
 from znoded.admin.api.items import Fields, session_id_of, text_of, value_of
 from znoded.admin.api.queues import Contender, Queues, contender_of
-from znoded.jute.ops import CreateFlags
+from znoded.admin.api.waiting import shielded
+from znoded.jute.ops import CreateFlags, EventType
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import Session
@@ -56,8 +57,8 @@ class Locks:
     async def acquire(self, wish: Wish, timeout_s: float) -> Held:
         """Wait for a lock. Whatever ends the wait, the contender does not stay in line longer than it has to.
 
-        Raises lock_timeout, session_expired, lock_lost, and what a write is refused for; outcome_unknown, if nothing
-        came of it and the contender is in line still.
+        Raises lock_timeout, session_expired, lock_lost, superseded, and what a write is refused for; outcome_unknown,
+        if nothing came of it and the contender is in line still.
         """
         deadline_s = self._backend.reactor.seconds() + timeout_s
         attempt = Attempt(wish)
@@ -81,10 +82,20 @@ class Locks:
             raise
 
     async def _enqueue(self, attempt: Attempt) -> None:
+        """Come in line. Raises superseded if the client may have had the lock, and given it back, while this waited."""
         wish = attempt.wish
         flags = CreateFlags.EPHEMERAL_SEQUENTIAL
         op = TxnOp(Kind.CREATE, attempt.path, wish.value, wish.acl, flags, -1, INFIX, parents=True)
         await self._write(attempt, TxnRequest(wish.session.id, (), (op,), ()))
+        if self._has_left_meanwhile(attempt):
+            raise errors.superseded(text_of(wish.lock))
+
+    def _has_left_meanwhile(self, attempt: Attempt) -> bool:
+        """Whether the history tells of a contender of this name that went after the request had come."""
+        wish = attempt.wish
+        changes = None if wish.asked_at is None else self._backend.history.since(wish.asked_at, [wish.lock])
+        gone = (path for _, event, path, _ in changes or () if event == EventType.NODE_DELETED)
+        return any(path.startswith(attempt.prefix) for path in gone)
 
     async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
         """Write what puts a contender of the attempt in line, or makes it one of the attempt."""
@@ -96,21 +107,28 @@ class Locks:
             raise
 
     async def _take_over(self, attempt: Attempt) -> None:
-        """Make the contenders of earlier requests for the same wish those of this one. Raises lock_lost."""
-        wish = attempt.wish
+        """Make the contenders of other requests for the same wish those of this one. Raises superseded."""
         nodes = self._backend.tree.nodes
         for path in self._named(attempt):
             node = nodes.get(path)
             if node is None or attempt.has(path, node):
                 continue
             if attempt.had(path):
-                raise errors.lock_lost(text_of(wish.lock))  # to a later request
-            version = version_of(node)
-            as_it_was = (_created(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
-            op = TxnOp(Kind.SET, path, wish.value, None, 0, -1, None, parents=False)
-            done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
-            if done.reply.holds:
-                attempt.taken[path] = next_version(version)
+                raise errors.superseded(text_of(attempt.wish.lock))
+            await shielded(self._take(attempt, path, node))  # or one that is cancelled would not know what it has
+
+    async def _take(self, attempt: Attempt, path: bytes, node: bytes) -> None:
+        wish = attempt.wish
+        version = version_of(node)
+        as_it_was = (_created(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
+        op = TxnOp(Kind.SET, path, wish.value, None, 0, -1, None, parents=False)
+        done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
+        if done.reply.holds:
+            attempt.taken[path] = next_version(version)
+            attempt.maybe_held.add(path)  # until the line is known, which may take a while
+            first = await self.queues.first(wish.lock)
+            if first is None or first.path != path:
+                attempt.maybe_held.discard(path)
 
     async def _wait(self, attempt: Attempt, deadline_s: float) -> Held:
         wish = attempt.wish
@@ -137,6 +155,7 @@ class Locks:
             finally:
                 self.waiting_count -= 1
             if not is_any_gone:
+                await self._take_over(attempt)  # it has not left the line if another request has its place
                 raise errors.lock_timeout(text_of(wish.lock))
 
     def _named(self, attempt: Attempt) -> list[bytes]:
@@ -160,6 +179,9 @@ class Locks:
         nodes = self._backend.tree.nodes
         return [path for path in self._named(attempt) if attempt.has(path, nodes[path])]
 
+    def _withdrawable(self, attempt: Attempt) -> list[bytes]:
+        return [path for path in self._own(attempt) if path not in attempt.maybe_held]
+
     def _first_own(self, attempt: Attempt) -> Contender:
         """The place in line. Raises lock_lost."""
         nodes = self._backend.tree.nodes
@@ -179,10 +201,9 @@ class Locks:
             try:
                 # Behind this write, all that was written for this attempt before is applied.
                 await self._backend.write(TxnRequest(0, (), (), ()), ())
-                for path, node in [(path, nodes[path]) for path in self._own(attempt)]:
-                    version = Compare(path, Target.VERSION, Relation.EQUAL, None, version_of(node))
-                    await self._delete(path, czxid_of(node), wish.identities, version)
-                if not self._own(attempt):
+                for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
+                    await self._delete(path, czxid_of(node), wish.identities, version_of(node))
+                if not self._withdrawable(attempt):
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
@@ -199,10 +220,17 @@ class Locks:
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
 
-    async def _delete(self, path: bytes, token: int, identities: Identities, *compares: Compare) -> bool:
-        delete = TxnOp(Kind.DELETE, path, None, None, 0, -1, None, parents=False)
-        done = await self._backend.write(TxnRequest(0, (_created(path, token), *compares), (delete,), ()), identities)
-        return done.reply.holds
+    async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
+        """Whether it was there, in this version. Who may not read it may still delete it, though not compare."""
+        may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)
+        compares = (_created(path, token),) if may_compare else ()
+        delete = TxnOp(Kind.DELETE, path, None, None, 0, version, None, parents=False)
+        try:
+            return (await self._backend.write(TxnRequest(0, compares, (delete,), ()), identities)).reply.holds
+        except errors.ApiError as error:
+            if error.code in ("no_such_key", "bad_version"):
+                return False
+            raise
 
     # ---- looking
 

@@ -66,7 +66,7 @@ class Operations:
         with named_errors():
             past = self._backend.history.node_at(path, told["revision"])
         if past is None:
-            raise errors.no_such_key(asked["key"])
+            raise errors.not_there(asked["key"], told["revision"], told["consistency"])
         if not allowed(past.acl, READ, identities):
             raise errors.no_auth(asked["key"])
         return {"item": item_of(path, past.node), **told}

@@ -44,7 +44,7 @@ class Contender(NamedTuple):
     @property
     def is_second(self) -> bool:
         """Whether it stands there beside another one of the same contender."""
-        return SECOND_ZNODE in self.path
+        return SECOND_ZNODE in self.path.rpartition(b"/")[2]
 
 
 class Queue:

@@ -22,6 +22,13 @@ PATIENCE_S = 10.0
 RETRY_S = 0.05
 
 
+def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
+    """Fires as the work ends. Who cancels this waits no longer, and the work goes on."""
+    done: Deferred[None] = Deferred()
+    Deferred.fromCoroutine(work).chainDeferred(done)
+    return done
+
+
 class Waiting:
     """Those that wait for something at one member."""
 
