@@ -179,7 +179,7 @@ def test_a_member_that_could_not_start_is_still_stopped(
     assert member.stopped
 
 
-@pytest.mark.parametrize("name", ["member1", "member2", "member3"])
+@pytest.mark.parametrize("name", ["member1", "member2", "member3", "member4"])
 def test_a_configuration_that_lists_members_starts_a_member_of_a_cell(tmp_path: Path, name: str) -> None:
     config = options(f"--config={ROOT}/conf/cell/{name}.toml", f"--data-dir={tmp_path}").config
     assert isinstance(MemberService(config, MemoryReactorClock())._member, CellMember)
