@@ -192,7 +192,8 @@ def read_only_client(house: FollowersHouse, session_id: int = 0, password: bytes
     house.pass_time(PATIENCE_MS + 1)
     client = house.connect()
     client.send(frame(ConnectRequest(0, 0, 10_000, session_id, password, True).encode()))
-    client.established()
+    if not client.transport.aborted:
+        client.established()
     return client
 
 
@@ -203,6 +204,7 @@ def test_a_read_only_client_is_refused_a_sync_and_served_on(house: FollowersHous
 
 
 def test_a_member_that_is_cut_off_calls_only_those_sessions_expired_that_it_saw_end(house: FollowersHouse) -> None:
+    house.replica.propose([house.member.new_term()])
     living, ended = house.client(), house.client()
     ended.send(close(1))
     house.replica.commit()
@@ -212,6 +214,10 @@ def test_a_member_that_is_cut_off_calls_only_those_sessions_expired_that_it_saw_
     assert read_only_client(house, newer_id, newer_password).session_id == newer_id
     assert read_only_client(house, newer_id, living.password).session_id == 0
     assert read_only_client(house, ended.session_id, ended.password).session_id == 0
+
+
+def test_a_member_that_has_applied_nothing_judges_no_session(house: FollowersHouse) -> None:
+    assert read_only_client(house, 7).transport.aborted
 
 
 def test_a_write_that_waited_until_the_member_stops_is_left_open_and_is_no_error(

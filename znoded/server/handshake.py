@@ -238,6 +238,9 @@ class Handshake:
     def _open_read_only(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
         """Serve a client that asked for it with what is known here. It keeps its session if it has one."""
         member = self._member
+        if request.session_id and not member.tree.cell_secret:
+            connection.abort()  # nothing is applied here yet, so that no password can be judged
+            return
         password = password_if_not_over(member.tree, request.session_id)
         if password is not None and hmac.compare_digest(password, request.password or b""):
             session_id = request.session_id
