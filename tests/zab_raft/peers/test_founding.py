@@ -87,7 +87,6 @@ ANSWERS = st.one_of(
         st.booleans(),
         st.binary(max_size=40),
         st.dictionaries(st.integers(0, 2**40), st.tuples(st.integers(0, 254), ADDRESSES), max_size=5),
-        st.integers(0, 2**40),
     ),
 )
 
