@@ -252,13 +252,15 @@ class CellMember(Member):
             self._abort_clients(lambda connection: not connection.is_serializable or connection.state is State.OPENING)
         if self._is_cut_off:
             # Those that are content with what is known here stay; but not for longer than their sessions do elsewhere.
-            silent_ms = now_ms - self._leaderless_since_ms
-            self._abort_clients(lambda each: each.live is not None and silent_ms > each.live.timeout_ms)
+            leaderless_ms = now_ms - self._leaderless_since_ms
+            self._abort_clients(lambda each: each.live is not None and leaderless_ms > each.live.timeout_ms)
         else:
-            at_risk_ms = self.cell.leader_silent_ms / LEADERLESS_TIMEOUT_SHARE
-            self._abort_clients(
-                lambda each: each.live is not None and each.live.timeout_ms < at_risk_ms and not each.is_serializable
-            )
+            self._abort_clients(self._risks_its_session)
+
+    def _risks_its_session(self, connection: ClientConnection) -> bool:
+        if connection.live is None or connection.is_serializable:
+            return False
+        return self.cell.leader_silent_ms > LEADERLESS_TIMEOUT_SHARE * connection.live.timeout_ms
 
     def _abort_clients(self, are_meant: Callable[[ClientConnection], bool]) -> None:
         for connection in self.admission:

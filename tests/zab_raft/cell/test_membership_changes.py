@@ -234,6 +234,13 @@ def test_a_member_that_moves_is_not_counted_on(quick_path: Path) -> None:
     assert change(cell, 1, "1", "2", "3M").startswith(MADE)
 
 
+def test_a_leader_that_has_moved_does_not_count_on_itself(quick_path: Path) -> None:
+    cell = Cell(quick_path).start()
+    cell.settle()
+    assert change(cell, 1, "1M", "2", "3").startswith(MADE)
+    assert change(cell, 1, "1M", "2M", "3").startswith(b"refused NO_QUORUM")
+
+
 def test_the_only_voter_may_move(quick_path: Path) -> None:
     assert change(Cell(quick_path, members=1).start(), 1, "1M").startswith(MADE)
 

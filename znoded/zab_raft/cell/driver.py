@@ -123,6 +123,7 @@ class CellDriver:
         self._reads = ReadBarrier()
         self._told_leader = (NOBODY, 0)
         self._leader_heard_s = reactor.seconds()
+        self._moved_in_term = 0  # in which a change gave this member another peer address
         self._arrival: Arrival | None = None
         self._is_replaced = False  # the checkpoint, by one that the machine does not have yet
 
@@ -347,11 +348,14 @@ class CellDriver:
     def _apply_change(self, node: Node, entry: Entry) -> None:
         command = ConfChange.decode(entry.data).context
         leader_decided = node.leader in node.configuration.deciders
+        own_address = self._addresses.get(node.id)
         if command:
             self._apply_commands(node, entry.index, [command])
         else:
             node.applied(entry.index)
         self._members_changed()
+        if self._addresses.get(node.id) != own_address and node.configuration.deciders != {node.id}:
+            self._moved_in_term = node.term
         if leader_decided and node.leader not in (NOBODY, *node.configuration.deciders):
             self._replace_leader(node)
         self._wake()  # another quorum may have committed what gathered proposals waited for
@@ -379,9 +383,10 @@ class CellDriver:
         return raft_id == self._running.id or self._peers.connected(raft_id)
 
     def _synced(self) -> frozenset[int]:
-        """The members that are there and up to date, as this leader knows."""
+        """The members that are there and up to date, as this leader knows; not itself, once others look elsewhere."""
         node = self._running
-        return synced(node.progress, node.committed_index, self._is_connected)
+        found = synced(node.progress, node.committed_index, self._is_connected)
+        return found - {node.id} if self._moved_in_term == node.term else found
 
     def _look_at_leader(self, node: Node) -> None:
         if (node.leader, node.term) == self._told_leader:
