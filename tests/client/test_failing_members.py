@@ -141,6 +141,17 @@ def test_a_long_wait_for_a_lock_goes_on_at_another_member_for_what_is_left_of_it
     assert first.fields["contender"] == second.fields["contender"]
 
 
+def test_a_long_wait_for_a_lock_has_new_patience_for_each_member_that_goes() -> None:
+    cell = FakeCell(3)
+    client = cell.client(patience_s=2)
+    cell.members[2].answers["lock/acquire"] = ACQUIRED
+    locking = cell.start(client.lock(session_of(cell, client, 600_000), "/lock", timeout_s=60))
+    for member in cell.members[:2]:
+        cell.let_pass(10)
+        member.close_connections()
+    assert cell.result(locking).token == 5
+
+
 def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     cell = FakeCell(2)
     silent, well = cell.members

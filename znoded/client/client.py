@@ -254,9 +254,10 @@ class Client:
             except (OSError, TimeoutError) as error:
                 await pauses.next(member, error)
                 continue
-            left_s = max(answer_by_s - self.io.now_s(), 0)
+            sent_s = self.io.now_s()
+            left_s = max(answer_by_s - sent_s, 0)
             if wait_until_s is not None:
-                wait_s = max(wait_until_s - self.io.now_s(), 0)
+                wait_s = max(wait_until_s - sent_s, 0)
                 fields = {**fields, "timeout_ms": int(wait_s * 1000)}
                 left_s += wait_s
             try:
@@ -277,6 +278,8 @@ class Client:
                 if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
                     raise answer
                 failure = answer
+            if wait_until_s is not None and sent_s + PAUSE_MOST_S < self.io.now_s() < wait_until_s:
+                pauses = self._pauses()  # it waited there in good order: this is a failure of its own
             await pauses.next(member, failure)
 
     async def _connection(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
