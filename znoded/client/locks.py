@@ -44,7 +44,7 @@ class Held:
         return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
 
     async def release(self) -> bool:
-        """Give it back: whether it was held still."""
+        """Give it back: whether it was held still. False too if a request that broke off had given it back."""
         fields = {"session": self.session.secret, "lock": self.lock, "token": self.token}
         try:
             return bool((await self._client.call("lock/release", fields))["released"])

@@ -215,6 +215,22 @@ def test_a_request_that_was_held_up_until_the_release_does_not_take_the_lock_ane
     assert token(acquire(house, session, contender=contender(1)))
 
 
+def test_a_request_that_came_in_line_late_does_not_inherit_the_lock(house: ApiHouse, session: str) -> None:
+    fields = {"session": session, "lock": LOCK, "contender": contender(1)}
+    repeated, late = house.dial(), house.dial()
+    repeated.send("lock/acquire", fields)
+    late.send("lock/acquire", fields)  # which does not see what the other is about to create
+    house.replica.commit(1)
+    repeated_key, held = (answer := repeated.answer()[1])["key"], answer["token"]
+    house.dial().send("lock/release", {"session": session, "lock": LOCK, "token": held})
+    house.replica.commit(1)
+    assert len(children(house)) == 2
+    house.settle()
+    assert repeated_key.encode() not in children(house)
+    assert late.answer()[1]["error"]["code"] == "superseded"
+    assert children(house) == []
+
+
 def test_who_may_not_read_its_own_contender_can_still_leave(house: ApiHouse, session: str, other: str) -> None:
     held = token(acquire(house, other))
     acl = [{"scheme": "world", "id": "anyone", "perms": ["write"]}]

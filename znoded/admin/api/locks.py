@@ -82,20 +82,22 @@ class Locks:
             raise
 
     async def _enqueue(self, attempt: Attempt) -> None:
-        """Come in line. Raises superseded if the client may have had the lock, and given it back, while this waited."""
         wish = attempt.wish
         flags = CreateFlags.EPHEMERAL_SEQUENTIAL
         op = TxnOp(Kind.CREATE, attempt.path, wish.value, wish.acl, flags, -1, INFIX, parents=True)
         await self._write(attempt, TxnRequest(wish.session.id, (), (op,), ()))
-        if self._has_left_meanwhile(attempt):
-            raise errors.superseded(text_of(wish.lock))
+        self._require_current(attempt)
 
-    def _has_left_meanwhile(self, attempt: Attempt) -> bool:
-        """Whether the history tells of a contender of this name that went after the request had come."""
+    def _require_current(self, attempt: Attempt) -> None:
+        """Raise superseded if the history tells of a contender of this name that went after the request had come.
+
+        The client may have had the lock by another request, and given it back, while this one was held up.
+        """
         wish = attempt.wish
         changes = None if wish.asked_at is None else self._backend.history.since(wish.asked_at, [wish.lock])
         gone = (path for _, event, path, _ in changes or () if event == EventType.NODE_DELETED)
-        return any(path.startswith(attempt.prefix) for path in gone)
+        if any(path.startswith(attempt.prefix) for path in gone):
+            raise errors.superseded(text_of(wish.lock))
 
     async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
         """Write what puts a contender of the attempt in line, or makes it one of the attempt."""
@@ -122,13 +124,16 @@ class Locks:
         version = version_of(node)
         as_it_was = (_created(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
         op = TxnOp(Kind.SET, path, wish.value, None, 0, -1, None, parents=False)
-        done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
-        if done.reply.holds:
-            attempt.taken[path] = next_version(version)
-            attempt.maybe_held.add(path)  # until the line is known, which may take a while
-            first = await self.queues.first(wish.lock)
-            if first is None or first.path != path:
-                attempt.maybe_held.discard(path)
+        attempt.met_another = attempt.is_taking = True
+        try:
+            done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
+            if done.reply.holds:
+                first = await self.queues.first(wish.lock)
+                attempt.taken[path] = next_version(version)
+                if first is not None and first.path == path:
+                    attempt.maybe_held.add(path)
+        finally:
+            attempt.is_taking = False
 
     async def _wait(self, attempt: Attempt, deadline_s: float) -> Held:
         wish = attempt.wish
@@ -141,6 +146,8 @@ class Locks:
             own = self._first_own(attempt)
             ahead = queue.ahead_of(own)
             if ahead is None and is_confirmed:
+                if attempt.met_another and own.path not in attempt.taken:
+                    self._require_current(attempt)
                 return Held(own.path, own.token)
             if ahead is None:
                 # So it is here; the newest may be that the session is over.
@@ -203,7 +210,7 @@ class Locks:
                 await self._backend.write(TxnRequest(0, (), (), ()), ())
                 for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
                     await self._delete(path, czxid_of(node), wish.identities, version_of(node))
-                if not self._withdrawable(attempt):
+                if not self._withdrawable(attempt) and not attempt.is_taking:
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
