@@ -82,7 +82,7 @@ async def acquire(client: Client, session: Session, lock: str, timeout_s: float,
 
 
 async def _ask(client: Client, session: Session, fields: dict[str, Any], timeout_s: float) -> Held:
-    """Ask until no earlier request, which broke off and goes on at its member, is in the way: each is so once."""
+    """Ask, and ask again when superseded: by an earlier request that broke off, which gives up when it loses."""
     deadline_s = client.io.now_s() + timeout_s
     while True:
         try:

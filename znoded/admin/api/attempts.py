@@ -49,8 +49,10 @@ class Attempt:
         self.taken: dict[bytes, int] = {}
         #: Those of them that another request may have answered with the lock.
         self.maybe_held: set[bytes] = set()
-        #: Another request's contender was in line beside its own; one is being taken over.
-        self.met_another = self.is_taking = False
+        #: It found another request's contender in line, which may since have had the lock.
+        self.met_another = False
+        #: A take-over is under way, so that `taken` may not be complete.
+        self.is_taking = False
 
     def had(self, path: bytes) -> bool:
         """Whether it is, or was, one of this request's."""

@@ -347,7 +347,7 @@ class CellDriver:
 
     def _apply_change(self, node: Node, entry: Entry) -> None:
         command = ConfChange.decode(entry.data).context
-        leader_decided = node.leader in node.configuration.deciders
+        leader_was_voter = node.leader in node.configuration.deciders
         own_address = self._addresses.get(node.id)
         if command:
             self._apply_commands(node, entry.index, [command])
@@ -356,7 +356,7 @@ class CellDriver:
         self._members_changed()
         if self._addresses.get(node.id) != own_address and node.configuration.deciders != {node.id}:
             self._moved_in_term = node.term
-        if leader_decided and node.leader not in (NOBODY, *node.configuration.deciders):
+        if leader_was_voter and node.leader not in (NOBODY, *node.configuration.deciders):
             self._replace_leader(node)
         self._wake()  # another quorum may have committed what gathered proposals waited for
 
