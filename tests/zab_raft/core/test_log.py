@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import accumulate, chain, combinations_with_replacement
 
 import pytest
 from hypothesis import given
@@ -267,3 +268,34 @@ def test_the_log_is_what_was_appended_last_however_writes_complete(calls: list[t
         assert durable[: log.stable_index] == model[: log.stable_index], "what counts as stable is durable"
         slices = log.slice(1, len(model) + 1, 1 << 30)
         assert [entry.term for entry in slices] == model
+
+
+@given(st.data(), st.lists(st.tuples(st.booleans(), st.sampled_from(EntryKind), st.binary(max_size=3)), max_size=12))
+def test_stored_entries_stay_what_they_were_however_far_they_are_applied(
+    data: st.DataObject, drawn: list[tuple[bool, EntryKind, bytes]]
+) -> None:
+    terms = list(accumulate((is_new_term for is_new_term, _, _ in drawn), initial=1))
+    entries = [Entry(index, terms[index], kind, content) for index, (_, kind, content) in enumerate(drawn, 1)]
+    stored = StoredLog(Snapshot(0, 1, THREE), entries)
+    base = 0
+    for index in sorted(data.draw(st.lists(st.integers(0, len(entries)), max_size=4))):
+        if keep_from := data.draw(st.integers(0, index + 1)):
+            stored.compact(Snapshot(index, terms[index], THREE), keep_from)
+            base = max(base, keep_from - 1)
+        else:
+            stored.applied_to(index)
+        assert (stored.first_index, stored.last_index) == (base + 1, len(entries))
+        assert [stored.term(each) for each in range(len(terms) + 1)] == [*[None] * base, *terms[base:], None]
+        for first, end in combinations_with_replacement(range(base + 1, len(entries) + 2), 2):
+            assert stored.slice(first, end) == entries[first - 1 : end - 1]
+
+
+def test_what_is_applied_is_never_replaced_and_no_object_for_the_garbage_collector() -> None:
+    log = log_of([1] * 1000, committed=999)
+    log.take_committed(1 << 20)
+    log.applied_to(999)
+    with pytest.raises(InvariantBroken, match="applied up to 999"):
+        log.stored.append(entries_of([2], 999))
+    log.stored.append(entries_of([2], 1000))
+    kept = chain.from_iterable(each for each in vars(log.stored).values() if isinstance(each, list))
+    assert [each for each in kept if isinstance(each, Entry)] == entries_of([2], 1000)

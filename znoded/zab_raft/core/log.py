@@ -146,6 +146,7 @@ class RaftLog:
         if not self.applied <= index <= self.handed_out:
             raise InvariantBroken(f"applied up to {index}: {self.applied} were, {self.handed_out} were handed out")
         self.applied = index
+        self.stored.applied_to(index)
 
     def changes(self, first_index: int, end_index: int) -> list[Entry]:
         """The changes of the configuration among these entries."""

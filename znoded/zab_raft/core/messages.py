@@ -195,8 +195,13 @@ Message = (
 
 
 def entries_of(first_index: int, term: int, kind: EntryKind, data: Iterable[bytes]) -> list[Entry]:
-    """Entries in a row. Every write becomes one, and the constructor of a named tuple would take twice as long."""
-    return list(map(tuple.__new__, repeat(Entry), zip(count(first_index), repeat(term), repeat(kind), data)))
+    """Entries in a row, of one term and kind."""
+    return entries_from_rows(zip(count(first_index), repeat(term), repeat(kind), data))
+
+
+def entries_from_rows(rows: Iterable[tuple[int, int, EntryKind, bytes]]) -> list[Entry]:
+    """An entry for each. Every write becomes one, and the constructor of a named tuple would take twice as long."""
+    return list(map(tuple.__new__, repeat(Entry), rows))
 
 
 def changes_among(entries: Iterable[Entry]) -> list[Entry]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import count
 
 from znoded.zab_raft.core.errors import InvariantBroken
-from znoded.zab_raft.core.messages import Entry, Snapshot
+from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot, entries_from_rows
 
 
 class StoredLog:
@@ -13,13 +14,15 @@ class StoredLog:
 
     The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
     least as far as that, so that snapshot and entries together have everything.
+
+    Entries that are applied are kept as columns. They are hundreds of thousands, which only a member that lags needs,
+    and the garbage collector would stop this one to look at each `Entry`.
     """
 
+    _applied_index: int
+
     def __init__(self, snapshot: Snapshot, entries: Sequence[Entry] = ()) -> None:
-        self.snapshot = snapshot
-        self._base_index = snapshot.index
-        self._base_term = snapshot.term
-        self._entries: list[Entry] = []
+        self.restore(snapshot)
         if entries:
             self.append(entries)
 
@@ -29,14 +32,17 @@ class StoredLog:
 
     @property
     def last_index(self) -> int:
-        return self._base_index + len(self._entries)
+        return self._applied_index + len(self._unapplied)
 
     def term(self, index: int) -> int | None:
         """The term of an entry; None if it is gone or not there yet."""
+        place = index - self._applied_index
+        if place > 0:
+            return self._unapplied[place - 1].term if place <= len(self._unapplied) else None
         place = index - self._base_index
-        if place == 0:
-            return self._base_term
-        return self._entries[place - 1].term if 0 < place <= len(self._entries) else None
+        if place > 0:
+            return self._terms[place - 1]
+        return self._base_term if place == 0 else None
 
     def slice(self, first_index: int, end_index: int) -> list[Entry]:
         """The entries from `first_index` to before `end_index`."""
@@ -44,24 +50,45 @@ class StoredLog:
             raise InvariantBroken(
                 f"entries {first_index} to {end_index} of a log from {self.first_index} to {self.last_index}"
             )
-        return self._entries[first_index - self.first_index : end_index - self.first_index]
+        offset = self._applied_index + 1
+        if first_index >= offset:
+            return self._unapplied[first_index - offset : end_index - offset]
+        part = slice(first_index - self.first_index, end_index - self.first_index)
+        rows = zip(count(first_index), self._terms[part], self._kinds[part], self._data[part])
+        return entries_from_rows(rows) + self._unapplied[: max(end_index - offset, 0)]
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Entries became durable; they replace everything from their first index on."""
+        """Entries became durable; they replace everything from their first index on, none of which is applied."""
         first = entries[0].index
-        if not self.first_index <= first <= self.last_index + 1:
+        if not self._applied_index < first <= self.last_index + 1:
             raise InvariantBroken(
-                f"entries from {first} are stored, the log goes from {self.first_index} to {self.last_index}"
+                f"entries from {first} are stored, the log is applied up to {self._applied_index} and goes to"
+                f" {self.last_index}"
             )
-        del self._entries[first - self.first_index :]
-        self._entries += entries
+        del self._unapplied[first - self._applied_index - 1 :]
+        self._unapplied += entries
+
+    def applied_to(self, index: int) -> None:
+        """The entries up to `index`, which is there, are applied."""
+        if index <= self._applied_index:
+            return
+        applied = slice(index - self._applied_index)
+        _, terms, kinds, data = zip(*self._unapplied[applied], strict=True)
+        del self._unapplied[applied]
+        self._applied_index = index
+        self._terms += terms
+        self._kinds += kinds
+        self._data += data
 
     def restore(self, snapshot: Snapshot) -> None:
         """A snapshot became durable and replaces the whole log."""
         self.snapshot = snapshot
-        self._base_index = snapshot.index
+        self._base_index = self._applied_index = snapshot.index
         self._base_term = snapshot.term
-        self._entries = []
+        self._terms: list[int] = []
+        self._kinds: list[EntryKind] = []
+        self._data: list[bytes] = []
+        self._unapplied: list[Entry] = []
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
         """A newer snapshot of this log became durable; entries before `keep_from` need not be kept."""
@@ -70,8 +97,9 @@ class StoredLog:
         if self.term(snapshot.index) != snapshot.term:
             raise InvariantBroken(f"a snapshot of {snapshot.index} in term {snapshot.term} is none of this log")
         self.snapshot = snapshot
+        self.applied_to(snapshot.index)
         base = min(keep_from - 1, snapshot.index)
         if base > self._base_index:
-            base_term = self._entries[base - self.first_index].term
-            del self._entries[: base - self._base_index]
-            self._base_index, self._base_term = base, base_term
+            gone = base - self._base_index
+            self._base_index, self._base_term = base, self._terms[gone - 1]
+            del self._terms[:gone], self._kinds[:gone], self._data[:gone]

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from functools import lru_cache, partial
 from io import BytesIO
-from itertools import repeat
 from struct import Struct
 from typing import Any, NamedTuple
 
@@ -20,7 +19,6 @@ from znoded.zab_raft.core.errors import InvariantBroken
 from znoded.zab_raft.core.messages import (
     AppendRequest,
     AppendResponse,
-    Entry,
     EntryKind,
     Heartbeat,
     HeartbeatResponse,
@@ -32,6 +30,7 @@ from znoded.zab_raft.core.messages import (
     TimeoutNow,
     VoteRequest,
     VoteResponse,
+    entries_from_rows,
 )
 from znoded.zab_raft.entry_columns import columns_and_data, columns_layout, lengths_layout
 
@@ -132,7 +131,7 @@ def _decode_append(payload: bytes) -> AppendRequest:
     data = _slices(payload, _APPEND_END + columns.size, heads[2 * count :])
     first_index = previous_index + 1
     rows = zip(range(first_index, first_index + count), heads[:count], kinds, data, strict=True)
-    entries = tuple(map(tuple.__new__, repeat(Entry), rows))  # as in `entries_of`
+    entries = tuple(entries_from_rows(rows))
     return AppendRequest(sender, to, term, previous_index, previous_term, entries, commit)
 
 
