@@ -40,6 +40,24 @@ class Reader(FileDescriptor):
 readers = [Reader(), Reader()]
 {run}
 """
+#: Calls that ask for further ones, beside a socket that is always ready.
+SOON = """
+import socket
+from twisted.internet.abstract import FileDescriptor
+from znoded.reactor import set_up_reactor
+reactor = set_up_reactor()
+reader = FileDescriptor(reactor)
+reader.fileno = socket.socketpair()[0].fileno
+reader.doRead = lambda: print("read")
+def first():
+    print("first")
+    reactor.call_soon(reactor.crash)
+    reactor.call_soon(lambda: print("third"))
+    {then}
+reactor.call_soon(first)
+reactor.call_soon(lambda: print("second"))
+reactor.run()
+"""
 
 
 def printed_by(program: str) -> list[str]:
@@ -61,3 +79,12 @@ def test_a_socket_that_an_earlier_one_removed_is_not_served() -> None:
 
 def test_it_outlives_errors_in_connection_lost_and_ends_on_a_signal() -> None:
     assert printed_by(READERS.format(read="return CONNECTION_LOST", run="reactor.run()")) == ["read", "read"]
+
+
+def test_what_a_call_asks_for_soon_comes_behind_the_sockets() -> None:
+    assert printed_by(SOON.format(then="reader.startReading()"))[:4] == ["first", "second", "read", "third"]
+
+
+@pytest.mark.parametrize("then", ["pass", "raise RuntimeError('planted')"])
+def test_it_neither_sleeps_over_such_a_call_nor_loses_it_to_an_error(then: str) -> None:
+    assert printed_by(SOON.format(then=then)) == ["first", "second", "third"]

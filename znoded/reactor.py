@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 import time
+from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from twisted.internet.epollreactor import EPollReactor
@@ -13,10 +15,24 @@ from twisted.internet.main import installReactor
 class LeanReactor(EPollReactor):
     """Enters no logging context for a socket. That takes as long as to answer a read, and our log does without."""
 
+    def __init__(self) -> None:
+        self._soon: deque[Callable[[], object]] = deque()
+        super().__init__()  # type: ignore[no-untyped-call]
+
+    def call_soon(self, call: Callable[[], object]) -> None:
+        """As `callLater(0, call)` but for cancelling, without the twenty calls that a timer takes to be sorted in."""
+        self._soon.append(call)
+
+    def runUntilCurrent(self) -> None:
+        """Run the timers that are due, then what is to be called soon; what that asks for comes behind the sockets."""
+        super().runUntilCurrent()
+        for _ in range(len(self._soon)):
+            self._soon.popleft()()
+
     def doIteration(self, timeout_s: float | None) -> None:
         """Wait so long for sockets, without end for None, and serve those that are ready."""
         selectables = self._selectables
-        for descriptor, event in self._poller.poll(timeout_s, len(selectables)):
+        for descriptor, event in self._poller.poll(0 if self._soon else timeout_s, len(selectables)):
             if descriptor in selectables:  # an earlier one may have closed it
                 self._doReadOrWrite(selectables[descriptor], descriptor, event)  # type: ignore[no-untyped-call]
 
@@ -24,7 +40,7 @@ class LeanReactor(EPollReactor):
 def set_up_reactor() -> Any:
     """The reactor of this process, on the monotonic clock: a `LeanReactor`, unless `twistd --reactor` chose another."""
     if "twisted.internet.reactor" not in sys.modules:
-        installReactor(LeanReactor())  # type: ignore[no-untyped-call]
+        installReactor(LeanReactor())
     from twisted.internet import reactor
 
     # Twisted's timers follow the wall clock: they would stand still when it is set back, all fire when it is set on.

@@ -36,6 +36,11 @@ class Reactor(Protocol):
     def callFromThread(self, callable: Callable[..., Any], *args: object, **kwargs: object) -> Any: ...
 
 
+def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:
+    """What has a function called in the reactor's next turn: a timer, unless it knows a cheaper way, as ours does."""
+    return getattr(reactor, "call_soon", partial(reactor.callLater, 0))
+
+
 class LogThread:
     """Owns the log from `start` until `stop` has fired.
 
@@ -54,7 +59,7 @@ class LogThread:
         on_fatal: Callable[[BaseException], None],
     ) -> None:
         self._log = log
-        self._reactor = reactor
+        self._call_soon = call_soon_of(reactor)
         self._call_in_reactor = reactor.callFromThread
         self._on_synced = on_synced
         self._on_writable = on_writable
@@ -95,7 +100,7 @@ class LogThread:
     def _look_again(self) -> None:
         if not self._looks_again:
             self._looks_again = True
-            self._reactor.callLater(0, self._look)
+            self._call_soon(self._look)
 
     def _look(self) -> None:
         """Report what is durable, in the reactor's thread; look again at its next turn, or be woken."""
@@ -152,7 +157,7 @@ class LogThread:
         self._durable.append(batch)
         if self._may_sleep:
             self._may_sleep = False
-            self._call_in_reactor(self._look_again)  # as a timer, or two looks would come before the sockets
+            self._call_in_reactor(self._look_again)  # not `_look`, or two looks would come before the sockets
         if not self._log.has_spare:
             self._prepare()
 

@@ -49,7 +49,7 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.files import Files
 from znoded.zab_raft.log import Batch
-from znoded.zab_raft.log_thread import LogThread, Reactor, tell_room
+from znoded.zab_raft.log_thread import LogThread, Reactor, call_soon_of, tell_room
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.wire import FrameKind
@@ -98,6 +98,7 @@ class CellDriver:
     ) -> None:
         self.writable = False
         self._reactor = reactor
+        self._call_soon = call_soon_of(reactor)
         self._options = options
         self._machine = machine
         self._on_fatal = on_fatal
@@ -196,7 +197,7 @@ class CellDriver:
         """Have a turn soon, together with all else that comes in meanwhile."""
         if not self._turn_is_due:
             self._turn_is_due = True
-            self._reactor.callLater(0, self._woken)
+            self._call_soon(self._woken)
 
     def _woken(self) -> None:
         self._turn_is_due = False
@@ -285,7 +286,7 @@ class CellDriver:
         if ready.must_store:
             self._write_queue.add(ready)
         if len(ready.entries) >= CROWD_COMMANDS:
-            self._reactor.callLater(0, self._work_ahead)  # not at once: the log thread has to get going first
+            self._call_soon(self._work_ahead)  # not at once: the log thread has to get going first
         if ready.committed:
             self._apply(node, ready.committed)
         if ready.reads:
