@@ -44,7 +44,7 @@ TAIL = b"history_tail"
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
 #: So much of a block is worth packing when there is time to spare.
-AHEAD_SHARE = 1 / 5
+AHEAD_SHARE = 2 / 3
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
