@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import socket
+import weakref
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -82,7 +84,7 @@ def connected(house: House) -> tuple[socket.socket, PolledServer]:
         port = SimpleNamespace(socket=listener, factory=SimpleNamespace(buildProtocol=make), reactor=house.clock)
         client.connect(listener.getsockname())
         house.member.poller._accept(cast(Any, port), lambda: None)
-    return client, cast(PolledServer, made[0].transport)
+    return client, cast(PolledServer, made.pop().transport)
 
 
 def test_one_that_sent_everything_is_closed_without_the_reactors_writers() -> None:
@@ -111,3 +113,16 @@ def test_one_with_something_to_send_is_left_to_the_reactor() -> None:
     with client:
         assert client.recv(100) == b"the last word"
     transport.connectionLost(Failure(ConnectionDone()))
+
+
+def test_a_connection_that_is_gone_does_not_wait_for_the_garbage_collector() -> None:
+    house = House()
+    client, transport = connected(house)
+    connection = weakref.ref(transport.protocol)
+    gc.disable()
+    try:
+        transport.connectionLost(Failure(ConnectionDone()))
+        assert connection() is None
+    finally:
+        gc.enable()
+        client.close()

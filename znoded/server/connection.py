@@ -163,6 +163,7 @@ class ClientConnection(Protocol):
         self.kept = None
         self.out.clear()
         self.out_bytes = 0
+        self._sender.let_go()
         self.member.connection_lost(self)
 
     @property

@@ -47,6 +47,10 @@ class Sender:
         """Close the connection once all that was written has left."""
         raise NotImplementedError
 
+    def let_go(self) -> None:
+        """The connection is gone: `resumed` is forgotten, so that its owner need not wait for the garbage collector."""
+        self._resumed = _nothing
+
 
 @implementer(IPullProducer)
 class PlainSender(Sender):
@@ -166,6 +170,10 @@ class QueuedSender(Sender):
     def finish(self) -> None:
         self._transport.unregisterProducer()
         self._transport.loseConnection()
+
+
+def _nothing() -> None:
+    pass
 
 
 def sender_for(transport: Any, resumed: Callable[[], None]) -> Sender:
