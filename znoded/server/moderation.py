@@ -2,11 +2,13 @@
 
 To be woken costs as much as several reads, and on a machine that is full it takes the processor from who sends the
 next ones. Network cards hold back their interrupts for the same reason. A few clients never wait, however fast they
-ask, and neither does a member that has enough to do.
+ask, and neither does a member that has enough to do. That one only lets other processes go first now and then: left
+alone, the kernel would have them wait for milliseconds, until its next tick.
 """
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Sequence
 
@@ -21,6 +23,8 @@ CROWD_WITHIN_S = 0.004
 ENOUGH_CONNECTIONS = 8
 #: As long as a dozen reads take. The reactor stands still meanwhile: its timers cannot wait less than a millisecond.
 REST_S = 0.00015
+#: After so long without a rest, who waits for this processor gets it. More often, and a busy neighbour gets too much.
+YIELD_AFTER_S = 0.001
 
 
 class Moderation:
@@ -33,9 +37,10 @@ class Moderation:
         self._heard: set[int] = set()  # by identity, so that none is kept that has ended
         self._counts_until_s = 0.0
         self._crowded_until_s = 0.0
+        self._rested_s = 0.0
 
     def serve(self, received: Received) -> None:
-        """Serve what these connections received; then rest, if they were a few of a crowd."""
+        """Serve what these connections received; then rest, if they were a few of a crowd, or yield."""
         self._serve(received)
         now_s = time.monotonic()
         if now_s >= self._counts_until_s:
@@ -45,5 +50,11 @@ class Moderation:
             self._heard.update([id(connection) for connection, _ in received])
         if len(self._heard) >= CROWD_CONNECTIONS:
             self._crowded_until_s = now_s + CROWD_WITHIN_S
-        if len(received) < ENOUGH_CONNECTIONS and now_s < self._crowded_until_s and self._has_answered_all():
+        if now_s >= self._crowded_until_s or not self._has_answered_all():
+            return
+        if len(received) < ENOUGH_CONNECTIONS:
             time.sleep(REST_S)
+            self._rested_s = time.monotonic()
+        elif now_s - self._rested_s >= YIELD_AFTER_S:
+            os.sched_yield()
+            self._rested_s = time.monotonic()
