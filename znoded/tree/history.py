@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.jute.ops import Perm
 from znoded.tree.acl import Acls, Identities, allowed
-from znoded.tree.history_block import NOBODY, Block, ChangeKind, with_end
+from znoded.tree.history_block import DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history_search import HistorySearch
 from znoded.tree.history_segment import ABSENT, CHANGED, OF_CHILDREN, Touch, Unreadable, first_revision
+from znoded.tree.paths import parent_of
 from znoded.tree.znode import mzxid_of, pzxid_of
 
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ TOUCHED_PATH_WORK = 20
 CHANGES_BYTES = 8 * 1024 * 1024
 #: How far back persistent watches catch up: everybody waits for it.
 CATCH_UP_BYTES = 64 * 1024 * 1024
+#: How far back deletions are looked for, which a client may ask for again and again.
+LOOK_BACK_BYTES = 8 * 1024 * 1024
 _BEHIND_SLASH = b"0"
 #: Above so many children, a range needs them sorted: sorting them takes longer than a slice may.
 WIDE = 2_000
@@ -266,6 +269,21 @@ class History(HistorySearch):
             if block.revisions[-1] > up_to:
                 break
         return changes
+
+    def deletions_below(self, parent: bytes, revision: int) -> Iterator[Change] | None:
+        """The deletions of children of `parent` after `revision`, the last one first, as far back as they are kept.
+
+        None if more than LOOK_BACK_BYTES would have to be looked through.
+        """
+        keys = self.blocks_about([parent], revision, LOOK_BACK_BYTES)
+        if keys is None:
+            return None
+        return (
+            _change(block, place)
+            for block in map(self.block, reversed(keys))
+            for place in reversed(range(block.first_after(revision), len(block.kinds)))
+            if block.kinds[place] == DELETED and parent_of(block.paths[place]) == parent
+        )
 
     def since(
         self, revision: int, paths: Collection[bytes] = (b"/",), identities: Identities = ()

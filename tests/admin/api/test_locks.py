@@ -14,6 +14,8 @@ from tests.server.harness import OPEN_ACL, Client, create
 from znoded.admin.api.backend import Backend
 from znoded.admin.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
+from znoded.server import wall_clock
+from znoded.tree import history
 
 Fields = dict[str, Any]
 LOCK = "/locks/a"
@@ -350,6 +352,62 @@ def test_it_tells_who_holds_and_since_when(house: ApiHouse, session: str) -> Non
     assert holder["value"] == b64(b"host-1")
     assert holder["since_ms"] > 0
     assert holder["session"].startswith("0x")
+
+
+class WallClock:
+    """Stands for the module `time` where commands get theirs."""
+
+    now_s = 1_800_000_000
+
+    def time(self) -> float:
+        return self.now_s
+
+    def step(self) -> int:
+        """Let a second pass: the time after it, in ms."""
+        self.now_s += 1
+        return self.now_s * 1000
+
+
+@pytest.fixture
+def wall(monkeypatch: pytest.MonkeyPatch) -> WallClock:
+    clock = WallClock()
+    monkeypatch.setattr(wall_clock, "time", clock)
+    return clock
+
+
+def test_one_that_waited_holds_since_the_last_one_before_it_went(house: ApiHouse, wall: WallClock) -> None:
+    first, second, third, fourth = sessions = [house.session(40_000) for _ in range(4)]
+    came_ms = wall.step()
+    held, *_waiters = [acquire(house, each) for each in sessions]
+    wall.step()
+    house.done("session/close", {"session": second})
+    assert info(house)["held_since_ms"] == came_ms, "one behind it went"
+    house.member.tree.history._close_newest()
+    went_ms = wall.step()
+    release(house, first, token(held))
+    wall.step()
+    house.done("session/close", {"session": fourth})
+    told = info(house)
+    assert (told["holder"]["since_ms"], told["held_since_ms"]) == (came_ms, went_ms)
+    house.done("session/close", {"session": third})
+    assert info(house)["held_since_ms"] is None
+
+
+def test_since_when_is_not_guessed_where_the_history_does_not_tell(
+    house: ApiHouse, session: str, other: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    held = token(acquire(house, session))
+    came_ms = info(house)["holder"]["since_ms"]
+    kept = house.member.tree.history
+    kept.oldest = held + 1
+    assert info(house)["held_since_ms"] == came_ms, "nobody came or went since"
+    acquire(house, other)
+    assert info(house)["held_since_ms"] is None
+    kept.oldest = held
+    assert info(house)["held_since_ms"] == came_ms
+    kept._close_newest()
+    monkeypatch.setattr(history, "LOOK_BACK_BYTES", 1)
+    assert info(house)["held_since_ms"] is None
 
 
 def test_the_acl_of_a_contender_is_kept(house: ApiHouse, session: str) -> None:

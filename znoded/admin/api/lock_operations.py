@@ -63,9 +63,10 @@ class LockOperations:
             if told and told_bytes > TOLD_BYTES:
                 break
             told.append(self._locks.told(contender.path, identities))
-        is_held = queue.first is not None and self._locks.is_held(queue.first)
+        holder = queue.first if told and queue.first is not None and self._locks.is_held(queue.first) else None
         return {
-            "holder": told[0] if told and is_held else None,
+            "holder": None if holder is None else told[0],
+            "held_since_ms": None if holder is None else self._locks.held_since_ms(holder),
             "waiters": told[1:],
             "waiting": max(len(queue) - 1, 0),
             "revision": self._backend.revision,

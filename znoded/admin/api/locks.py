@@ -18,10 +18,11 @@ from znoded.admin.api.queues import Contender, Queues, contender_of
 from znoded.admin.api.waiting import shielded
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.tree.acl import READ, Identities, allowed
+from znoded.tree.history_segment import Unreadable
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
-from znoded.tree.znode import czxid_of, next_version, parsed_stat, version_of
+from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, version_of
 
 INFIX = b"__lock__"
 #: How long until a contender that could not be withdrawn is tried again.
@@ -244,6 +245,25 @@ class Locks:
     def is_held(self, holder: Contender) -> bool:
         """Whether the first in line holds the lock: not if its session expired and a lock-delay left it there."""
         return holder.path not in self._backend.tree.kept
+
+    def held_since_ms(self, holder: Contender) -> int | None:
+        """When it got the lock, in ms since the epoch: when it came, or when the last one went that was before it.
+
+        None if the history does not tell.
+        """
+        tree, history = self._backend.tree, self._backend.history
+        lock, came_ms = parent_of(holder.path), parsed_stat(tree.nodes[holder.path]).ctime
+        if pzxid_of(tree.nodes[lock]) == holder.token:
+            return came_ms  # nobody came or went since
+        try:
+            deletions = history.deletions_below(lock, holder.token)
+            for deletion in deletions or ():
+                gone = contender_of(deletion.path, deletion.previous or b"")
+                if gone is not None and gone < holder:
+                    return deletion.time_ms
+        except Unreadable:
+            return None
+        return came_ms if deletions is not None and holder.token >= history.oldest else None
 
     def require_readable(self, lock: bytes, identities: Identities) -> None:
         """Raise no_auth for who may not read the lock's own znode."""
