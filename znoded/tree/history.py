@@ -76,6 +76,14 @@ class Change(NamedTuple):
     acl: Acls | None
 
 
+class Deletion(NamedTuple):
+    """A znode as it was last, and when it went."""
+
+    path: bytes
+    node: bytes
+    time_ms: int
+
+
 class PastNode(NamedTuple):
     """A znode as it was: as getData answered then, and its ACL (None: the open one)."""
 
@@ -270,16 +278,16 @@ class History(HistorySearch):
                 break
         return changes
 
-    def deletions_below(self, parent: bytes, revision: int) -> Iterator[Change] | None:
+    def deletions_below(self, parent: bytes, revision: int) -> Iterator[Deletion] | None:
         """The deletions of children of `parent` after `revision`, the last one first, as far back as they are kept.
 
-        None if more than LOOK_BACK_BYTES would have to be looked through.
+        None if more than LOOK_BACK_BYTES would have to be looked through. Raises Unreadable, also while it is iterated.
         """
         keys = self.blocks_about([parent], revision, LOOK_BACK_BYTES)
         if keys is None:
             return None
         return (
-            _change(block, place)
+            Deletion(block.paths[place], block.before(place), block.time_ms(place))
             for block in map(self.block, reversed(keys))
             for place in reversed(range(block.first_after(revision), len(block.kinds)))
             if block.kinds[place] == DELETED and parent_of(block.paths[place]) == parent

@@ -140,9 +140,9 @@ def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
     if not numbered:
         return []
     origin = numbered[0][0]
-    contenders = [(_distance(sequence, origin), _is_shared(path), path) for sequence, path in numbered]
+    contenders = [(_distance(sequence, origin), is_shared(path), path) for sequence, path in numbered]
     front = min(place for place, _, _ in contenders)
-    is_any_shared = any(is_shared for _, is_shared, _ in contenders)
+    is_any_shared = any(shares for _, shares, _ in contenders)
     #: Of the others: the place of the first that excludes one that is alone, or one that shares.
     first: dict[bool, float] = {False: math.inf, True: math.inf}
     for sibling in tree.children[parent]:
@@ -150,11 +150,11 @@ def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
         if sequence is None or owner_of(tree.nodes[sibling]) == session_id:
             continue
         place = _distance(sequence, origin)
-        for kind in (False,) if _is_shared(sibling) else (False, True):
+        for kind in (False,) if is_shared(sibling) else (False, True):
             first[kind] = min(first[kind], place)
         if first[is_any_shared] < front:
             return []
-    return [path for place, is_shared, path in contenders if place <= first[is_shared]]
+    return [path for place, shares, path in contenders if place <= first[shares]]
 
 
 def _distance(sequence: int, origin: int) -> int:
@@ -162,6 +162,7 @@ def _distance(sequence: int, origin: int) -> int:
     return (sequence - origin + _SEQUENCES // 2) % _SEQUENCES - _SEQUENCES // 2
 
 
-def _is_shared(path: bytes) -> bool:
+def is_shared(path: bytes) -> bool:
+    """Whether this contender is a reader, which holds its lock together with the readers before it."""
     name = path[path.rfind(b"/") :]
     return any(mark in name for mark in _SHARED)

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from tests.admin.api.house import ApiHouse, HttpClient, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, Client, create
+from znoded.admin.api import locks
 from znoded.admin.api.backend import Backend
 from znoded.admin.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
@@ -393,21 +394,46 @@ def test_one_that_waited_holds_since_the_last_one_before_it_went(house: ApiHouse
     assert info(house)["held_since_ms"] is None
 
 
-def test_since_when_is_not_guessed_where_the_history_does_not_tell(
-    house: ApiHouse, session: str, other: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    held = token(acquire(house, session))
+def test_since_when_is_not_guessed_where_the_history_is_gone(house: ApiHouse, session: str, other: str) -> None:
+    holder_token = token(acquire(house, session))
     came_ms = info(house)["holder"]["since_ms"]
-    kept = house.member.tree.history
-    kept.oldest = held + 1
+    house.member.tree.history.oldest = holder_token + 1
     assert info(house)["held_since_ms"] == came_ms, "nobody came or went since"
     acquire(house, other)
     assert info(house)["held_since_ms"] is None
-    kept.oldest = held
+    house.member.tree.history.oldest = holder_token
     assert info(house)["held_since_ms"] == came_ms
-    kept._close_newest()
+
+
+def test_since_when_is_not_looked_for_behind_too_many_changes(
+    house: ApiHouse, session: str, other: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    acquire(house, session)
+    acquire(house, other)
+    house.member.tree.history._close_newest()
+    assert info(house)["held_since_ms"] is not None
     monkeypatch.setattr(history, "LOOK_BACK_BYTES", 1)
     assert info(house)["held_since_ms"] is None
+
+
+def test_since_when_is_not_looked_for_behind_too_many_who_left(
+    house: ApiHouse, session: str, other: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(locks, "DELETIONS_LOOKED_AT", 2)
+    acquire(house, session)
+    for is_known in (True, True, False):
+        assert acquire(house, other, timeout_ms=0).answer()[1]["error"]["code"] == "lock_timeout"
+        assert (info(house)["held_since_ms"] is not None) is is_known
+
+
+def test_a_reader_has_not_waited_for_the_reader_before_it(house: ApiHouse, wall: WallClock) -> None:
+    first, _ = zookeeper_contender(house, b"x__rlock__")
+    came_ms = wall.step()
+    zookeeper_contender(house, b"y__rlock__")
+    wall.step()
+    first.send(request(4, Op.CLOSE_SESSION))
+    house.settle()
+    assert info(house)["held_since_ms"] == came_ms
 
 
 def test_the_acl_of_a_contender_is_kept(house: ApiHouse, session: str) -> None:
@@ -531,5 +557,7 @@ def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse, other: str) ->
     waiting = acquire(house, other)
     house.done("txn", {"then": [{"op": "delete", "key": pair[0]}]})
     assert not waiting.is_answered, "the second one is in line all the same"
+    told = info(house)
+    assert (told["holder"], told["held_since_ms"], len(told["waiters"]), told["waiting"]) == (None, None, 1, 1)
     house.done("txn", {"then": [{"op": "delete", "key": pair[1]}]})
     assert token(waiting) > held

@@ -63,12 +63,14 @@ class LockOperations:
             if told and told_bytes > TOLD_BYTES:
                 break
             told.append(self._locks.told(contender.path, identities))
-        holder = queue.first if told and queue.first is not None and self._locks.is_held(queue.first) else None
+        # What is left of a contender with two znodes keeps the others waiting, and is nobody.
+        first = None if queue.first is None or queue.first.is_second else queue.first
+        holder = first if first is not None and self._locks.is_held(first) else None
         return {
             "holder": None if holder is None else told[0],
             "held_since_ms": None if holder is None else self._locks.held_since_ms(holder),
-            "waiters": told[1:],
-            "waiting": max(len(queue) - 1, 0),
+            "waiters": told[:WAITERS_TOLD] if first is None else told[1:],
+            "waiting": len(queue) if first is None else len(queue) - 1,
             "revision": self._backend.revision,
             "consistency": asked["consistency"],
         }

@@ -8,6 +8,8 @@ whatever recipe made it, in the order of creation; the revision of that is its f
 
 from __future__ import annotations
 
+from itertools import islice
+
 from twisted.internet.defer import CancelledError
 
 from znoded.admin.api import errors
@@ -19,6 +21,7 @@ from znoded.admin.api.waiting import shielded
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history_segment import Unreadable
+from znoded.tree.lock_delay import is_shared
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
@@ -29,6 +32,8 @@ INFIX = b"__lock__"
 WITHDRAW_RETRY_S = 1.0
 #: How long an answer waits for that. A member without a quorum withdraws it when there is one again.
 WITHDRAW_PATIENCE_S = 2.0
+#: Of those who left the line since its holder came. Everybody waits while they are looked at, some milliseconds.
+DELETIONS_LOOKED_AT = 1_000
 
 
 class Locks:
@@ -247,7 +252,7 @@ class Locks:
         return holder.path not in self._backend.tree.kept
 
     def held_since_ms(self, holder: Contender) -> int | None:
-        """When it got the lock, in ms since the epoch: when it came, or when the last one went that was before it.
+        """When it got the lock, in ms since the epoch: when it came, or when the last one went that it waited for.
 
         None if the history does not tell.
         """
@@ -257,13 +262,16 @@ class Locks:
             return came_ms  # nobody came or went since
         try:
             deletions = history.deletions_below(lock, holder.token)
-            for deletion in deletions or ():
-                gone = contender_of(deletion.path, deletion.previous or b"")
-                if gone is not None and gone < holder:
+            if deletions is None:
+                return None
+            for deletion in islice(deletions, DELETIONS_LOOKED_AT):
+                gone = contender_of(deletion.path, deletion.node)
+                if gone is not None and gone < holder and not (is_shared(gone.path) and is_shared(holder.path)):
                     return deletion.time_ms
+            is_all_told = holder.token >= history.oldest and next(deletions, None) is None
         except Unreadable:
             return None
-        return came_ms if deletions is not None and holder.token >= history.oldest else None
+        return came_ms if is_all_told else None
 
     def require_readable(self, lock: bytes, identities: Identities) -> None:
         """Raise no_auth for who may not read the lock's own znode."""
