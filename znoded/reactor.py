@@ -1,4 +1,4 @@
-"""The reactor that a member runs on: Twisted's own for Linux, with less work for each socket that is ready."""
+"""The reactor that a member runs on: Twisted's own for Linux, with less work for each socket and each turn."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ class LeanReactor(EPollReactor):
         super().__init__()  # type: ignore[no-untyped-call]
 
     def call_soon(self, call: Callable[[], object]) -> None:
-        """As `callLater(0, call)` but for cancelling, without the twenty calls that a timer takes to be sorted in."""
+        """As `callLater(0, call)`, without the twenty calls that it takes to sort a timer in. It cannot be cancelled.
+
+        If `call` raises, the main loop logs that, and the calls behind it stay queued.
+        """
         self._soon.append(call)
 
     def runUntilCurrent(self) -> None:

@@ -37,7 +37,7 @@ class Moderation:
         self._heard: set[int] = set()  # by identity, so that none is kept that has ended
         self._counts_until_s = 0.0
         self._crowded_until_s = 0.0
-        self._rested_s = 0.0
+        self._yield_due_s = 0.0
 
     def serve(self, received: Received) -> None:
         """Serve what these connections received; then rest, if they were a few of a crowd, or yield."""
@@ -54,7 +54,8 @@ class Moderation:
             return
         if len(received) < ENOUGH_CONNECTIONS:
             time.sleep(REST_S)
-            self._rested_s = time.monotonic()
-        elif now_s - self._rested_s >= YIELD_AFTER_S:
+        elif now_s >= self._yield_due_s:
             os.sched_yield()
-            self._rested_s = time.monotonic()
+        else:
+            return
+        self._yield_due_s = time.monotonic() + YIELD_AFTER_S

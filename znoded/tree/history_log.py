@@ -40,10 +40,10 @@ from znoded.tree.tables import Changed
 TAIL = b"history_tail"
 
 #: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
-#: More than a crowd writes in one batch, so that `pack_ahead` mostly comes first.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
-#: So much of a block is worth packing when there is time to spare.
+#: So much of a block is worth packing when there is time to spare. The rest is room for a crowd's next batch, so that
+#: `pack_ahead` mostly comes first.
 AHEAD_SHARE = 2 / 3
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024

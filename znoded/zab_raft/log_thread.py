@@ -37,7 +37,7 @@ class Reactor(Protocol):
 
 
 def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:
-    """What has a function called in the reactor's next turn: a timer, unless it knows a cheaper way, as ours does."""
+    """A function that has its argument called in the reactor's next turn: its `call_soon` if any, else a timer."""
     return getattr(reactor, "call_soon", partial(reactor.callLater, 0))
 
 

@@ -290,12 +290,18 @@ def test_stored_entries_stay_what_they_were_however_far_they_are_applied(
             assert stored.slice(first, end) == entries[first - 1 : end - 1]
 
 
-def test_what_is_applied_is_never_replaced_and_no_object_for_the_garbage_collector() -> None:
-    log = log_of([1] * 1000, committed=999)
+def test_what_is_applied_is_never_replaced() -> None:
+    stored = StoredLog(Snapshot(0, 1, THREE), entries_of([1, 1]))
+    stored.applied_to(1)
+    with pytest.raises(InvariantBroken, match="applied up to 1"):
+        stored.append(entries_of([2], 1))
+    stored.append(entries_of([2], 2))
+    assert stored.term(2) == 2
+
+
+def test_what_is_applied_is_no_object_for_the_garbage_collector() -> None:
+    log = log_of([1, 1, 1], committed=2)
     log.take_committed(1 << 20)
-    log.applied_to(999)
-    with pytest.raises(InvariantBroken, match="applied up to 999"):
-        log.stored.append(entries_of([2], 999))
-    log.stored.append(entries_of([2], 1000))
+    log.applied_to(2)
     kept = chain.from_iterable(each for each in vars(log.stored).values() if isinstance(each, list))
-    assert [each for each in kept if isinstance(each, Entry)] == entries_of([2], 1000)
+    assert [each for each in kept if isinstance(each, Entry)] == entries_of([1], 3)

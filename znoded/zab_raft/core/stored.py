@@ -15,8 +15,8 @@ class StoredLog:
     The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
     least as far as that, so that snapshot and entries together have everything.
 
-    Entries that are applied are kept as columns. They are hundreds of thousands, which only a member that lags needs,
-    and the garbage collector would stop this one to look at each `Entry`.
+    Applied entries are kept as columns: there are hundreds of thousands, needed only for a member that lags, and a
+    garbage collection would pause to look at each `Entry`.
     """
 
     _applied_index: int
