@@ -18,8 +18,10 @@ from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
 from znoded.server import cell_member
+from znoded.server.batch_policy import BatchPolicy
 from znoded.server.cell_member import CellMember
 from znoded.server.membership import configured_roster
+from znoded.server.moderation import CROWD_CONNECTIONS
 from znoded.server.readiness import PATIENCE_S
 from znoded.server.session_reports import TELL_AGAIN_MS
 from znoded.tree.options import TreeOptions
@@ -511,3 +513,10 @@ def test_a_leader_tells_since_when_and_how_large_its_proposals_were(house: Follo
 
 def proposal_sizes(house: FollowersHouse) -> list[int]:
     return [int(counters(house)[f"{which}_proposal_size"]) for which in ("last", "min", "max")]
+
+
+def test_it_is_scheduled_as_a_batch_once_a_crowd_asks(house: House, monkeypatch: pytest.MonkeyPatch) -> None:
+    switched: list[bool] = []
+    monkeypatch.setattr(BatchPolicy, "switch", lambda _policy, on: switched.append(on))
+    house.member.poller._serve([(house.client().connection, ping()) for _ in range(CROWD_CONNECTIONS)])
+    assert switched == [True]

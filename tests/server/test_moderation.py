@@ -9,10 +9,10 @@ import pytest
 from znoded.server import moderation
 from znoded.server.moderation import (
     CROWD_CONNECTIONS,
+    CROWD_LEFT_S,
     CROWD_WITHIN_S,
     ENOUGH_CONNECTIONS,
     REST_S,
-    YIELD_AFTER_S,
     Moderation,
     Received,
 )
@@ -21,28 +21,20 @@ CROWD = cast(Received, [(object(), b"request") for _ in range(CROWD_CONNECTIONS)
 
 
 class Surroundings:
-    """The member of a moderation, and its modules `time` and `os`."""
+    """The member of a moderation, and its module `time`."""
 
     def __init__(self) -> None:
         self.now_s = 1.0
         self.has_answered_all = True
-        self.yield_count = 0
+        self.crowds: list[bool] = []
         self._events: list[Received | float] = []
-        self._moderation = Moderation(self._events.append, lambda: self.has_answered_all)
+        self._moderation = Moderation(self._events.append, lambda: self.has_answered_all, self.crowds.append)
 
     def monotonic(self) -> float:
         return self.now_s
 
     def sleep(self, seconds: float) -> None:
         self._events.append(seconds)
-
-    def sched_yield(self) -> None:
-        self.yield_count += 1
-
-    def yields_behind(self, received: Received) -> bool:
-        before = self.yield_count
-        self.rests_behind(received)
-        return self.yield_count > before
 
     def rests_behind(self, received: Received) -> bool:
         """What was received is served first in any case."""
@@ -56,7 +48,6 @@ class Surroundings:
 def member(monkeypatch: pytest.MonkeyPatch) -> Surroundings:
     surroundings = Surroundings()
     monkeypatch.setattr(moderation, "time", surroundings)
-    monkeypatch.setattr(moderation, "os", surroundings)
     return surroundings
 
 
@@ -89,21 +80,11 @@ def test_who_stays_behind_does_not_keep_a_crowd_alive(member: Surroundings) -> N
         assert member.rests_behind(CROWD[:1]) is rests
 
 
-def test_a_member_with_enough_to_do_yields_now_and_then(member: Surroundings) -> None:
-    assert member.yields_behind(CROWD)
-    for yields in (False, True, False, True):
-        member.now_s += YIELD_AFTER_S * 0.6
-        assert member.yields_behind(CROWD) is yields
-
-
-def test_a_rest_is_as_good_as_yielding(member: Surroundings) -> None:
+def test_it_tells_once_that_a_crowd_has_come_and_once_that_it_has_left(member: Surroundings) -> None:
+    member.rests_behind(CROWD[1:])
+    assert member.crowds == []
     member.rests_behind(CROWD)
-    member.now_s += YIELD_AFTER_S * 1.5
-    assert member.rests_behind(CROWD[:1])
-    assert not member.yields_behind(CROWD)
-
-
-def test_it_yields_neither_behind_a_few_clients_nor_while_it_owes_an_answer(member: Surroundings) -> None:
-    assert not member.yields_behind(CROWD[1:])
-    member.has_answered_all = False
-    assert not member.yields_behind(CROWD)
+    for told in ([True], [True, False], [True, False]):
+        member.now_s += CROWD_LEFT_S * 0.6
+        member.rests_behind(CROWD[:1])
+        assert member.crowds == told

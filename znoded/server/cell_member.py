@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.config_values import read_secret
 from znoded.jute.primitives import Reader
+from znoded.server.batch_policy import BatchPolicy
 from znoded.server.connection import ClientConnection, State
 from znoded.server.member import NOT_SERVING, Member, storage_options
 from znoded.server.membership import (
@@ -110,6 +111,7 @@ class CellMember(Member):
         self._reports = SessionReports(self.cell)
         self.gate = ReadGate(reactor, self.pipeline, self.cell.confirm_reads, self._reports.report_readers)
         self._readiness = Readiness(reactor, self.cell.confirm_reads, self._missing)
+        self._batch_policy = BatchPolicy()
         self._roster = CellRoster(self.tree)
         self._reporting = LoopingCall(self._report_sessions)
         self._reporting.clock = reactor
@@ -183,6 +185,9 @@ class CellMember(Member):
     def connection_lost(self, connection: ClientConnection) -> None:
         self._reports.connection_lost(connection)
         super().connection_lost(connection)
+
+    def _crowd_changed(self, has_crowd: bool) -> None:
+        self._batch_policy.switch(has_crowd)
 
     def cell_counters(self) -> Iterable[tuple[str, int | str]]:
         """Under ZooKeeper's names; who is synced, only the leader knows (protocol facts 1.7)."""

@@ -131,7 +131,8 @@ class Member:
         self.turns = Turns(reactor)
         self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms())
         self.pipeline = Pipeline(self)
-        self.poller = SocketPoller(reactor, Moderation(self.pipeline.serve, self._has_answered_all).serve)
+        moderation = Moderation(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
+        self.poller = SocketPoller(reactor, moderation.serve)
         self.handshake = Handshake(self)
         self.delivery = Delivery(self)
         self.replica = make_replica(reactor, storage_options(config), self, self._fatal)
@@ -333,6 +334,9 @@ class Member:
     def heard(self, live: LiveSession) -> None:
         """A session is kept alive by who has no connection for it."""
         live.heard_ms = self.monotonic_ms()
+
+    def _crowd_changed(self, has_crowd: bool) -> None:
+        """A crowd of clients has come or left. A member that is alone gains nothing by the kernel's batch policy."""
 
     def cell_counters(self) -> Iterable[tuple[str, int | str]]:
         """What `mntr` tells of the other members."""

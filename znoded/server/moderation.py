@@ -2,13 +2,11 @@
 
 To be woken costs as much as several reads, and on a machine that is full it takes the processor from who sends the
 next ones. Network cards hold back their interrupts for the same reason. A few clients never wait, however fast they
-ask, and neither does a member that has enough to do. That one only lets other processes go first now and then: left
-alone, the kernel would have them wait for milliseconds, until its next tick.
+ask, and neither does a member that has enough to do.
 """
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Sequence
 
@@ -23,24 +21,30 @@ CROWD_WITHIN_S = 0.004
 ENOUGH_CONNECTIONS = 8
 #: As long as a dozen reads take. The reactor stands still meanwhile: its timers cannot wait less than a millisecond.
 REST_S = 0.00015
-#: After so long without a rest, who waits for this processor gets it. More often, and a busy neighbour gets too much.
-YIELD_AFTER_S = 0.001
+#: A crowd that was not heard for so long has left, and does not just wait for its answers.
+CROWD_LEFT_S = 0.1
 
 
 class Moderation:
     """Stands between the poller and the pipeline of one member."""
 
-    def __init__(self, serve: Callable[[Received], None], has_answered_all: Callable[[], bool]) -> None:
-        """`has_answered_all` tells that no write and no read of this member's connections waits."""
+    def __init__(
+        self, serve: Callable[[Received], None], has_answered_all: Callable[[], bool], on_crowd: Callable[[bool], None]
+    ) -> None:
+        """`has_answered_all` tells that no write and no read of this member's connections waits.
+
+        `on_crowd` is told when a crowd has come, and with the first request after it has left.
+        """
         self._serve = serve
         self._has_answered_all = has_answered_all
+        self._on_crowd = on_crowd
+        self._has_crowd = False
         self._heard: set[int] = set()  # by identity, so that none is kept that has ended
         self._counts_until_s = 0.0
         self._crowded_until_s = 0.0
-        self._yield_due_s = 0.0
 
     def serve(self, received: Received) -> None:
-        """Serve what these connections received; then rest, if they were a few of a crowd, or yield."""
+        """Serve what these connections received; then rest, if they were a few of a crowd."""
         self._serve(received)
         now_s = time.monotonic()
         if now_s >= self._counts_until_s:
@@ -50,12 +54,8 @@ class Moderation:
             self._heard.update([id(connection) for connection, _ in received])
         if len(self._heard) >= CROWD_CONNECTIONS:
             self._crowded_until_s = now_s + CROWD_WITHIN_S
-        if now_s >= self._crowded_until_s or not self._has_answered_all():
-            return
-        if len(received) < ENOUGH_CONNECTIONS:
+        if self._has_crowd != (now_s < self._crowded_until_s + CROWD_LEFT_S):
+            self._has_crowd = not self._has_crowd
+            self._on_crowd(self._has_crowd)
+        if len(received) < ENOUGH_CONNECTIONS and now_s < self._crowded_until_s and self._has_answered_all():
             time.sleep(REST_S)
-        elif now_s >= self._yield_due_s:
-            os.sched_yield()
-        else:
-            return
-        self._yield_due_s = time.monotonic() + YIELD_AFTER_S

@@ -1,0 +1,44 @@
+"""The reactor's thread is scheduled as a batch while that is asked for, unless somebody else has decided."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from znoded.server.batch_policy import BatchPolicy
+
+
+def policies(first: int, between: Callable[[], None] = lambda: None) -> list[int]:
+    """Of a thread of its own that begins with this policy: switched on, and off again."""
+
+    def switch() -> list[int]:
+        os.sched_setscheduler(0, first, os.sched_param(0))
+        between()
+        policy, seen = BatchPolicy(), []
+        for on in (True, False):
+            policy.switch(on)
+            seen.append(os.sched_getscheduler(0))
+        return seen
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(switch).result()
+
+
+def test_it_is_switched_on_and_off() -> None:
+    assert policies(os.SCHED_OTHER) == [os.SCHED_BATCH, os.SCHED_OTHER]
+
+
+@pytest.mark.parametrize("chosen", [os.SCHED_BATCH, os.SCHED_IDLE])
+def test_what_the_operator_chose_stays(chosen: int) -> None:
+    assert policies(chosen) == [chosen, chosen]
+
+
+def test_a_system_that_refuses_does_no_harm(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_arguments: object) -> None:
+        raise PermissionError
+
+    seen = policies(os.SCHED_OTHER, lambda: monkeypatch.setattr(os, "sched_setscheduler", refuse))
+    assert seen == [os.SCHED_OTHER, os.SCHED_OTHER]
