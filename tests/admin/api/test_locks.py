@@ -559,5 +559,6 @@ def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse, other: str) ->
     assert not waiting.is_answered, "the second one is in line all the same"
     told = info(house)
     assert (told["holder"], told["held_since_ms"], len(told["waiters"]), told["waiting"]) == (None, None, 1, 1)
+    assert not house.done("fence/check", {"lock": LOCK, "token": held})["valid"]
     house.done("txn", {"then": [{"op": "delete", "key": pair[1]}]})
     assert token(waiting) > held

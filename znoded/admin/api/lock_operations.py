@@ -81,7 +81,7 @@ class LockOperations:
         lock = asked["lock"].encode()
         holder = await self._locks.queues.first(lock)
         self._locks.require_readable(lock, identities)
-        if holder is None:
+        if holder is None or holder.is_second:
             return {"valid": False, "holder": None, **after_barrier(self._backend)}
         is_valid = self._locks.is_held(holder) and holder.token == asked["token"]
         return {"valid": is_valid, "holder": holder.token, **after_barrier(self._backend)}
