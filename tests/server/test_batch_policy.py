@@ -31,7 +31,7 @@ def test_it_is_switched_on_and_off() -> None:
     assert policies(os.SCHED_OTHER) == [os.SCHED_BATCH, os.SCHED_OTHER]
 
 
-@pytest.mark.parametrize("chosen", [os.SCHED_BATCH, os.SCHED_IDLE])
+@pytest.mark.parametrize("chosen", [os.SCHED_BATCH, os.SCHED_IDLE, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK])
 def test_what_the_operator_chose_stays(chosen: int) -> None:
     assert policies(chosen) == [chosen, chosen]
 
@@ -42,3 +42,13 @@ def test_a_system_that_refuses_does_no_harm(monkeypatch: pytest.MonkeyPatch) -> 
 
     seen = policies(os.SCHED_OTHER, lambda: monkeypatch.setattr(os, "sched_setscheduler", refuse))
     assert seen == [os.SCHED_OTHER, os.SCHED_OTHER]
+
+
+def test_the_system_is_asked_at_the_start_and_not_against_a_later_choice(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked: list[int] = []
+    monkeypatch.setattr(os, "sched_setscheduler", lambda _thread, policy, _parameters: asked.append(policy))
+    monkeypatch.setattr(os, "sched_getscheduler", lambda _thread: os.SCHED_OTHER)
+    policy = BatchPolicy()
+    monkeypatch.setattr(os, "sched_getscheduler", lambda _thread: os.SCHED_FIFO)
+    policy.switch(True)
+    assert asked == [os.SCHED_OTHER]

@@ -17,7 +17,7 @@ from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
-from znoded.server import cell_member
+from znoded.server import cell_member, moderation
 from znoded.server.batch_policy import BatchPolicy
 from znoded.server.cell_member import CellMember
 from znoded.server.membership import configured_roster
@@ -515,8 +515,11 @@ def proposal_sizes(house: FollowersHouse) -> list[int]:
     return [int(counters(house)[f"{which}_proposal_size"]) for which in ("last", "min", "max")]
 
 
-def test_it_is_scheduled_as_a_batch_once_a_crowd_asks(house: House, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_it_is_scheduled_as_a_batch_while_a_crowd_asks(house: FollowersHouse, monkeypatch: pytest.MonkeyPatch) -> None:
     switched: list[bool] = []
     monkeypatch.setattr(BatchPolicy, "switch", lambda _policy, on: switched.append(on))
     house.member.poller._serve([(house.client().connection, ping()) for _ in range(CROWD_CONNECTIONS)])
     assert switched == [True]
+    monkeypatch.setattr(moderation, "CROWD_LEFT_S", -1.0)
+    house.clock.advance(TICK_MS / 1000)
+    assert switched == [True, False]

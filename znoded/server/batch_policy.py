@@ -12,16 +12,19 @@ from contextlib import suppress
 
 
 class BatchPolicy:
-    """Of the calling thread. It does nothing where the operator chose a policy, or the system refuses."""
+    """Of the calling thread; those that it starts meanwhile keep it, which suits checkpoints and snapshots.
+
+    It does nothing while the thread has a policy that somebody else gave it, or where the system refuses.
+    """
 
     def __init__(self) -> None:
-        self._is_ours = False
-        with suppress(OSError):
-            self._is_ours = os.sched_getscheduler(0) == os.SCHED_OTHER
+        self._policy = os.SCHED_OTHER
         self.switch(False)  # a filter of system calls that ends the process for it does so now, not under load
 
     def switch(self, on: bool) -> None:
         """To SCHED_BATCH, or back to the ordinary policy."""
-        if self._is_ours:
-            with suppress(OSError):
-                os.sched_setscheduler(0, os.SCHED_BATCH if on else os.SCHED_OTHER, os.sched_param(0))
+        policy = os.SCHED_BATCH if on else os.SCHED_OTHER
+        with suppress(OSError):
+            if os.sched_getscheduler(0) == self._policy:
+                os.sched_setscheduler(0, policy, os.sched_param(0))
+                self._policy = policy

@@ -222,10 +222,11 @@ class CellMember(Member):
         return conf_lines(self.roster.members[raft_id], text, election_ticks)
 
     def _report_sessions(self) -> None:
-        """Tell the leader whose clients were heard since the last time; and see if there still is one."""
+        """Tell the leader whose clients were heard since the last time; see if there still is one, and a crowd."""
         now_ms = self.monotonic_ms()
         self._look_for_leader(now_ms)
         self._reports.report(self.admission, now_ms)
+        self._moderation.look_for_crowd()
 
     def _report_again(self) -> None:
         """There is a way to a leader again: before it confirms a read that waited, it learns whose that is."""

@@ -33,7 +33,7 @@ class Moderation:
     ) -> None:
         """`has_answered_all` tells that no write and no read of this member's connections waits.
 
-        `on_crowd` is told when a crowd has come, and with the first request after it has left.
+        `on_crowd` is told when a crowd has come, and by `look_for_crowd` when it has left.
         """
         self._serve = serve
         self._has_answered_all = has_answered_all
@@ -54,8 +54,14 @@ class Moderation:
             self._heard.update([id(connection) for connection, _ in received])
         if len(self._heard) >= CROWD_CONNECTIONS:
             self._crowded_until_s = now_s + CROWD_WITHIN_S
-        if self._has_crowd != (now_s < self._crowded_until_s + CROWD_LEFT_S):
-            self._has_crowd = not self._has_crowd
-            self._on_crowd(self._has_crowd)
+            if not self._has_crowd:
+                self._has_crowd = True
+                self._on_crowd(True)
         if len(received) < ENOUGH_CONNECTIONS and now_s < self._crowded_until_s and self._has_answered_all():
             time.sleep(REST_S)
+
+    def look_for_crowd(self) -> None:
+        """Tell if the crowd has left; for a timer, since nobody may ask anything after it."""
+        if self._has_crowd and time.monotonic() >= self._crowded_until_s + CROWD_LEFT_S:
+            self._has_crowd = False
+            self._on_crowd(False)
