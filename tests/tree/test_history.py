@@ -386,6 +386,18 @@ def test_a_slice_of_a_range_ends_although_nothing_was_found() -> None:
     assert len(range_at(house.tree.history, b"/", begin, b"", 10)) == 4
 
 
+def test_a_range_lacks_what_a_stored_segment_knows_to_be_created_later() -> None:
+    house, client, checkpoint = kept()
+    history = house.tree.history
+    history.block_changes = history.segment_bytes = 1
+    client.create(b"/a")
+    begin = house.tree.zxid
+    client.create(b"/a/later")
+    client.set(b"/a")
+    store(house, checkpoint)
+    assert [path for path, _ in range_at(history, b"/a", begin, b"", 10)] == [b"/a"]
+
+
 def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> None:
     house, client, _ = kept()
     history = house.tree.history
