@@ -560,5 +560,9 @@ def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse, other: str) ->
     told = info(house)
     assert (told["holder"], told["held_since_ms"], len(told["waiters"]), told["waiting"]) == (None, None, 1, 1)
     assert not house.done("fence/check", {"lock": LOCK, "token": held})["valid"]
+    observer = house.dial()
+    observer.send(f"election/observe?election={LOCK}")
+    house.settle()
+    assert [line["leader"] for line in observer.lines()] == [None]
     house.done("txn", {"then": [{"op": "delete", "key": pair[1]}]})
     assert token(waiting) > held

@@ -63,14 +63,14 @@ class LockOperations:
             if told and told_bytes > TOLD_BYTES:
                 break
             told.append(self._locks.told(contender.path, identities))
-        # What is left of a contender with two znodes keeps the others waiting, and is nobody.
-        first = None if queue.first is None or queue.first.is_second else queue.first
+        first = queue.first
         holder = first if first is not None and self._locks.is_held(first) else None
+        waiters_from = 0 if first is None or first.is_second else 1  # a second znode is neither told nor counted
         return {
             "holder": None if holder is None else told[0],
             "held_since_ms": None if holder is None else self._locks.held_since_ms(holder),
-            "waiters": told[:WAITERS_TOLD] if first is None else told[1:],
-            "waiting": len(queue) if first is None else len(queue) - 1,
+            "waiters": told[waiters_from:][:WAITERS_TOLD],
+            "waiting": len(queue) - waiters_from,
             "revision": self._backend.revision,
             "consistency": asked["consistency"],
         }
@@ -81,7 +81,7 @@ class LockOperations:
         lock = asked["lock"].encode()
         holder = await self._locks.queues.first(lock)
         self._locks.require_readable(lock, identities)
-        if holder is None or holder.is_second:
+        if holder is None:
             return {"valid": False, "holder": None, **after_barrier(self._backend)}
         is_valid = self._locks.is_held(holder) and holder.token == asked["token"]
         return {"valid": is_valid, "holder": holder.token, **after_barrier(self._backend)}

@@ -248,8 +248,11 @@ class Locks:
     # ---- looking
 
     def is_held(self, holder: Contender) -> bool:
-        """Whether the first in line holds the lock: not if its session expired and a lock-delay left it there."""
-        return holder.path not in self._backend.tree.kept
+        """Whether the first in line holds the lock.
+
+        Not if its session expired and a lock-delay left it there, nor if it is what is left of one with two znodes.
+        """
+        return holder.path not in self._backend.tree.kept and not holder.is_second
 
     def held_since_ms(self, holder: Contender) -> int | None:
         """When it got the lock, in ms since the epoch: when it came, or when the last one went that it waited for.
