@@ -28,7 +28,7 @@ from tests.tree.world import (
 from znoded.jute.ops import Perm
 from znoded.jute.records import Acl
 from znoded.tree.acl import SUPER
-from znoded.tree.history import CHANGES_BYTES
+from znoded.tree.history import CHANGES_BYTES, WIDE
 from znoded.tree.history_block import ACL_BYTES_MOST, NOBODY, ChangeKind
 from znoded.tree.history_log import BLOCK_BYTES, BLOCK_CHANGES, MEMORY_BYTES
 from znoded.tree.history_segment import (
@@ -398,6 +398,16 @@ def test_a_range_lacks_what_a_stored_segment_knows_to_be_created_later() -> None
     assert [path for path, _ in range_at(history, b"/a", begin, b"", 10)] == [b"/a"]
 
 
+def test_a_range_asks_for_very_many_children_sorted_and_goes_on_below_any_of_them() -> None:
+    house, client, _ = kept()
+    client.multi(*[create(b"/%04d" % number) for number in range(WIDE)])
+    for path in (b"/a", b"/a/x", b"/a/y", b"/a-b", b"/b"):
+        client.create(path)
+    history, revision = house.tree.history, house.tree.zxid
+    assert history.range_slice(b"/", revision, b"/a/x", 2, {}) == ([], b"/a/x", b"/")
+    assert [path for path, _ in range_at(history, b"/", revision, b"/a/x", 2)] == [b"/a/y", b"/b"]
+
+
 def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> None:
     house, client, _ = kept()
     history = house.tree.history
@@ -435,6 +445,24 @@ def test_a_block_ends_by_the_bytes_of_its_changes_too() -> None:
     assert len(sizes) > 3
 
 
+@pytest.mark.parametrize(
+    ("changes", "size_bytes", "is_packed"),
+    [(10, 1, False), (BLOCK_CHANGES * 3 // 4, 1, True), (1, BLOCK_BYTES * 3 // 4, True)],
+)
+def test_most_of_a_block_is_packed_ahead_and_a_few_changes_are_not(
+    changes: int, size_bytes: int, is_packed: bool
+) -> None:
+    house, client, _ = kept()
+    history, begin = house.tree.history, house.tree.zxid
+    for _ in range(changes):
+        client.set(b"/", b"x" * size_bytes)
+    before = history.changes(begin, house.tree.zxid, changes)
+    assert history.size_bytes == 0
+    history.pack_ahead()
+    assert (history.size_bytes > 0) == is_packed
+    assert history.changes(begin, house.tree.zxid, changes) == before
+
+
 def test_what_was_taken_back_does_not_fill_a_block() -> None:
     house, client, _ = kept()
     for _ in range(10):
@@ -470,6 +498,59 @@ def test_watches_that_missed_too_much_of_what_is_stored_are_told_so(monkeypatch:
     assert house.tree.history.since(begin) is not None
     monkeypatch.setattr("znoded.tree.history.CATCH_UP_BYTES", 1)
     assert house.tree.history.since(begin) is None
+
+
+def test_stored_changes_are_told_in_order_also_the_second_time() -> None:
+    house, client, checkpoint = kept()
+    history, begin = house.tree.history, house.tree.zxid
+    history.block_changes = history.segment_bytes = 1
+    paths = [b"/a", b"/b", b"/c"]
+    for path in paths:
+        client.create(path)
+    store(house, checkpoint)
+    for _ in range(2):
+        assert [change.path for change in history.changes(begin, house.tree.zxid, 10)] == paths
+
+
+def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    house, client, _ = kept()
+    history, begin = house.tree.history, house.tree.zxid
+    history.block_changes = 1
+    paths = [b"/other", b"/p", b"/p/a", b"/p/b", b"/p/b/below"]
+    for path in paths:
+        client.create(path)
+    for path in reversed(paths):
+        client.delete(path)
+    assert [deletion.path for deletion in history.deletions_below(b"/p", begin) or ()] == [b"/p/a", b"/p/b"]
+    monkeypatch.setattr("znoded.tree.history.LOOK_BACK_BYTES", 1)
+    assert history.deletions_below(b"/p", begin) is None
+
+
+def test_a_znode_is_taken_back_over_several_blocks_of_its_children() -> None:
+    house, client, checkpoint = kept()
+    history = house.tree.history
+    history.block_changes = history.segment_bytes = 1
+    client.create(b"/p", b"old")
+    revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
+    for path in (b"/p/a", b"/p/b"):
+        client.create(path)
+    client.set(b"/p", b"new")
+    store(house, checkpoint)
+    assert value_at(history, b"/p", revision) == old
+
+
+def test_a_znode_and_a_range_are_taken_back_when_every_change_is_packed() -> None:
+    house, client, _ = kept()
+    history = house.tree.history
+    history.block_changes = 1
+    client.create(b"/p")
+    revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
+    client.create(b"/p/c")
+    client.create(b"/other")
+    client.set_acl(b"/other", world(Perm.READ))
+    history.pack_ahead()
+    assert value_at(history, b"/p", revision) == old
+    assert range_at(history, b"/p", revision, b"", 10) == [(b"/p", old)]
 
 
 def test_a_path_is_found_among_those_of_many_pages() -> None:

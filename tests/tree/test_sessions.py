@@ -11,8 +11,8 @@ from tests.tree.test_checkpoint_tables import Checkpoint
 from tests.tree.world import CHILDREN, DELETED, EPHEMERAL, SECRET, Client, World
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.tree.proposals import attach_session, new_session
-from znoded.tree.sessions import as_long, next_attach, session_password
+from znoded.tree.proposals import attach_session, close_unconnected, new_session
+from znoded.tree.sessions import as_long, attach_member, next_attach, password_if_not_over, session_password
 
 MOVED = ErrorCode.SESSION_MOVED
 
@@ -134,6 +134,27 @@ def test_of_two_connections_the_later_attach_has_the_session(house: World, clien
     for refused in (first, second):
         assert house.apply(attach_session(house.now_ms, client.id, refused, 4000))[0] == MOVED
     assert (house.tree.sessions[client.id].attach, house.tree.sessions[client.id].timeout_ms) == (second, 6000)
+
+
+def test_an_attach_tells_the_member_that_made_it() -> None:
+    assert attach_member(next_attach(next_attach(0, 3, 9), 5, 1)) == 5
+
+
+def test_a_session_without_a_connection_is_closed_unless_it_wrote_since(house: World, client: Client) -> None:
+    overtaken = close_unconnected(house.now_ms, client.id, client.attach, client.sequence + 1)
+    client.create(b"/a")
+    assert house.apply(overtaken)[0] == MOVED
+    assert house.apply(close_unconnected(house.now_ms, client.id, client.attach, client.sequence + 1))[0] == 0
+    assert not house.tree.sessions
+
+
+def test_a_session_has_a_password_before_it_begins_and_none_after_its_end(house: World) -> None:
+    expected = session_password(SECRET, 0x77)
+    assert password_if_not_over(house.tree, 0x77) == expected
+    client = house.session(0x77)
+    assert password_if_not_over(house.tree, 0x77) == expected
+    client.close()
+    assert password_if_not_over(house.tree, 0x77) is None
 
 
 def test_a_new_connection_begins_at_one(house: World, client: Client) -> None:

@@ -11,6 +11,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import SetDataRequest
 from znoded.jute.stat import Stat
+from znoded.tree.znode import last_zxid_of
 
 
 def set_version(house: World, path: bytes, version: int) -> None:
@@ -25,6 +26,15 @@ def test_a_set_moves_version_mzxid_mtime_and_length_only(house: World, client: C
     assert after == before._replace(version=1, mzxid=house.tree.zxid, mtime=house.now_ms, data_length=2)
     assert after == house.stat(b"/a")
     assert house.data(b"/a") == b"12"
+
+
+def test_the_last_zxid_of_a_znode_is_that_of_its_data_or_of_its_children(house: World, client: Client) -> None:
+    client.create(b"/a")
+    client.set(b"/a")
+    assert last_zxid_of(house.tree.nodes[b"/a"]) == house.tree.zxid
+    client.create(b"/a/b")
+    client.set(b"/a/b")
+    assert last_zxid_of(house.tree.nodes[b"/a"]) == house.tree.zxid - 1
 
 
 def test_a_set_of_the_same_bytes_counts(house: World, client: Client) -> None:

@@ -198,6 +198,31 @@ def test_a_dropped_connection_leaves_the_others(watches: Watches[str]) -> None:
     assert not watches.watchers
 
 
+def test_two_watchers_of_a_path_stay_when_a_third_is_dropped(watches: Watches[str]) -> None:
+    for name in ("ann", "bob", "cid"):
+        watches.add_data(b"/a", name)
+    watches.drop("bob")
+    assert watches.fire(CHANGED, b"/a") == ["ann", "cid"]
+
+
+@pytest.mark.parametrize("staying", [["bob"], ["bob", "cid"]])
+def test_persistent_watchers_stay_when_anothers_watch_is_used_up(watches: Watches[str], staying: list[str]) -> None:
+    watches.add_data(b"/a", "ann")
+    for name in staying:
+        watches.add_persistent(b"/a", name)
+    assert watches.fire(CHANGED, b"/a") == ["ann", *staying]
+    assert watches.fire(CHANGED, b"/a") == staying
+
+
+def test_the_bytes_of_a_watchers_paths_count_each_path_once(watches: Watches[str]) -> None:
+    watches.add_data(b"/a", "ann")
+    watches.add_children(b"/a", "ann")
+    watches.add_data(b"/long", "ann")
+    assert (watches.bytes_of("ann"), watches.bytes_of("bob")) == (7, 0)
+    watches.fire(CHANGED, b"/long")
+    assert watches.bytes_of("ann") == 2
+
+
 def test_counts_are_of_the_data_table(watches: Watches[str]) -> None:
     watches.add_data(b"/a", "ann")
     watches.add_data(b"/b", "ann")
