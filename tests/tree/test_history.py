@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 import tracemalloc
 from itertools import pairwise
 
 import pytest
 
+from tests.effort import no_more_work_than
 from tests.tree.past import MIB, kept, range_at, store, value_at
 from tests.tree.test_checkpoint_tables import Checkpoint
 from tests.tree.world import (
@@ -353,10 +353,9 @@ def test_a_revision_of_very_many_changes_is_told_and_looked_into_quickly() -> No
     before = house.tree.zxid
     client.multi(*[create(b"/a/%05d" % number) for number in range(10_000)])
     history = house.tree.history
-    begin_s = time.process_time()
-    changes = history.changes(before, house.tree.zxid, 500)
-    found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(house.tree.children[b"/a"])}).nodes
-    assert time.process_time() - begin_s < 0.7
+    with no_more_work_than(steps=20_000_000):
+        changes = history.changes(before, house.tree.zxid, 500)
+        found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(house.tree.children[b"/a"])}).nodes
     assert len(changes) == 10_000
     assert all(change.current == house.tree.nodes[change.path] for change in changes)
     assert [past.path for past in found] == [b"/a"]

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
+from tests.effort import no_more_work_than
 from tests.tree.test_checkpoint_tables import Checkpoint, state
 from tests.tree.world import (
     CHILDREN,
@@ -275,7 +274,6 @@ def test_a_session_with_thousands_of_contenders_ends_soon(house: World, lock: by
         contend(other, lock)
     for _ in range(3000):
         contend(holder, lock)
-    began_s = time.process_time()
-    house.expire(holder)
-    assert time.process_time() - began_s < 5.0, "it takes time that grows with the square"
+    with no_more_work_than(steps=100_000_000):
+        house.expire(holder)
     assert len(house.tree.kept) == (0 if is_ahead else 3000)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
@@ -10,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.effort import no_more_work_than
 from znoded.jute.ops import EventType, WatcherType
 from znoded.watches.catch_up import NO_ZXID, Change, Missed, NodeZxids, catch_up
 from znoded.watches.table import Watches
@@ -150,26 +150,23 @@ def test_a_recursive_watch_below_another_has_nothing_looked_at_twice(watches: Wa
 
 
 def test_a_deep_path_that_is_nowhere_is_caught_up_with_soon(watches: Watches[str]) -> None:
-    began_s = time.process_time()
-    for view in (View(), View(changes=None)):
-        catch_up(watches, "ann", view, LAST_SEEN, recursive=[b"/a" * 500_000])
-    assert time.process_time() - began_s < 1
+    with no_more_work_than(steps=30_000_000):
+        for view in (View(), View(changes=None)):
+            catch_up(watches, "ann", view, LAST_SEEN, recursive=[b"/a" * 500_000])
 
 
 def test_changes_of_deep_nodes_are_caught_up_with_soon(watches: Watches[str]) -> None:
     view = View(changes=[(11, CREATED, b"/a" * depth) for depth in range(1, 5_000)])
-    began_s = time.process_time()
-    assert catch_up(watches, "ann", view, LAST_SEEN, recursive=[b"/r"]) == []
-    assert len(catch_up(watches, "bob", view, LAST_SEEN, recursive=[b"/a/a"])) == 4_998
-    assert time.process_time() - began_s < 1
+    with no_more_work_than(steps=30_000_000):
+        assert catch_up(watches, "ann", view, LAST_SEEN, recursive=[b"/r"]) == []
+        assert len(catch_up(watches, "bob", view, LAST_SEEN, recursive=[b"/a/a"])) == 4_998
 
 
 def test_very_many_recursive_watches_catch_up_with_very_many_changes_soon(watches: Watches[str]) -> None:
     view = View(changes=[(11, CHANGED, b"/r/%d/k" % number) for number in range(5_000)])
     paths = [b"/r/%d" % number for number in range(4_900, 50_000)]
-    began_s = time.process_time()
-    missed = catch_up(watches, "ann", view, LAST_SEEN, recursive=paths)
-    assert time.process_time() - began_s < 1
+    with no_more_work_than(steps=30_000_000):
+        missed = catch_up(watches, "ann", view, LAST_SEEN, recursive=paths)
     assert len(missed) == 100
 
 
