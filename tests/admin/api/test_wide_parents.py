@@ -19,6 +19,7 @@ from znoded.admin.api import lock_operations, queues, slices
 from znoded.admin.api.queues import contender_of
 from znoded.tree import history
 from znoded.tree.history_segment import Unreadable
+from znoded.tree.proposals import expire_session
 from znoded.tree.znode import czxid_of
 
 LOCK = "/l"
@@ -118,6 +119,32 @@ def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
     monkeypatch.setattr(queues.Queues, "_bring_up", bring_up)
     delete(wide, keys[0])
     assert (fence(wide, tokens[0])["valid"], fence(wide)["holder"]) == (False, tokens[1])
+
+
+@pytest.mark.parametrize("turns", range(8))
+def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_look(wide: ApiHouse, turns: int) -> None:
+    wide.put(f"/zookeeper/lock_delay{LOCK}", b"30000")
+    for number in range(8):  # these are looked at before the holder
+        wide.put(f"{LOCK}/{number}-is-no-contender")
+    op = {"op": "create", "key": f"{LOCK}/x-lock-", "value": "", "sequential": True, "ephemeral": True}
+    held = wide.done("txn", {"session": wide.session(), "then": [op]})["revision"]
+    contend(wide)
+    ask(wide, "lock/info", {"lock": LOCK})
+    for _ in range(turns):
+        wide.turn()
+    others = [{"op": "put", "key": f"/other-{number}", "value": ""} for number in range(queues.CHANGES)]
+    ask(wide, "txn", {"then": others})  # so that catching up takes more than one turn
+    wide.commit()
+    tree = wide.member.tree
+    [session] = [each for each in tree.sessions.values() if each.ephemerals]
+    wide.member.propose(expire_session(tree.time_ms, session.id, session.attach, tree.term))
+    wide.commit()
+    firsts = []
+    for _ in range(20):
+        firsts.append(wide.site.locks.queues.first_now(LOCK.encode()))
+        wide.turn()
+    assert tree.kept
+    assert {first.token for first in firsts if first is not None} <= {held}
 
 
 def test_a_line_is_looked_through_again_when_that_is_less_to_do(wide: ApiHouse) -> None:

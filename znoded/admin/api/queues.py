@@ -48,11 +48,17 @@ class Contender(NamedTuple):
 
 
 class Queue:
-    """The line for a lock at a revision."""
+    """The line for a lock at a revision.
 
-    def __init__(self, lock: bytes, revision: int, contenders: list[Contender], second_count: int) -> None:
+    Before the revision `whole_from` it may lack those that went, or got another name, while it was looked through.
+    """
+
+    def __init__(
+        self, lock: bytes, revision: int, whole_from: int, contenders: list[Contender], second_count: int
+    ) -> None:
         self.lock = lock
         self.revision = revision
+        self.whole_from = whole_from
         self._contenders = contenders
         self._second_count = second_count
 
@@ -126,7 +132,7 @@ class Queues:
         children = tree.children.get(lock, {})
         if len(children) <= NARROW:
             contenders = sorted(self._contenders(children, tree.zxid))
-            return Queue(lock, tree.zxid, contenders, _second_count(contenders))
+            return Queue(lock, tree.zxid, tree.zxid, contenders, _second_count(contenders))
         queue = self._kept.get(lock)
         if queue is None or queue.revision < pzxid_of(tree.nodes[lock]):
             return None
@@ -136,8 +142,8 @@ class Queues:
     def first_now(self, lock: bytes) -> Contender | None:
         """Who is first, if that is known without a long look: whoever was first is it until it is gone."""
         queue = self.now(lock)
-        if queue is None:
-            queue = self._kept.get(lock)
+        if queue is None and (kept := self._kept.get(lock)) is not None and kept.revision >= kept.whole_from:
+            queue = kept
         first = None if queue is None else queue.first
         node = None if first is None else self._backend.tree.nodes.get(first.path)
         return first if first is not None and node is not None and czxid_of(node) == first.token else None
@@ -167,7 +173,7 @@ class Queues:
             return found
 
         found = await sorted_in_slices(self._backend, tuple(tree.children.get(lock, ())), contenders)
-        self._kept[lock] = Queue(lock, revision, found, second_count)
+        self._kept[lock] = Queue(lock, revision, tree.zxid, found, second_count)
         if len(self._kept) > QUEUES:
             self._kept.popitem(last=False)
 
