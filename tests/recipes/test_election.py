@@ -113,3 +113,9 @@ def test_what_a_lock_delay_keeps_of_a_leader_leads_nobody(client: KazooClient, p
     election = FencedElection(client, path, "host-1")
     client.create(f"{path}/kept-fenced-x__lock__0000000001", b"host-2", makepath=True)
     assert election.leader() is None
+
+
+def test_nobody_leads_behind_half_a_contender(client: KazooClient, path: str) -> None:
+    for name in ("fenced-x__lock__lock-0000000002", "fenced-y__lock__0000000003", "fenced-y__lock__lock-0000000004"):
+        client.create(f"{path}/{name}", makepath=True)
+    assert FencedElection(client, path).leader() is None

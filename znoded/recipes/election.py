@@ -12,10 +12,7 @@ from znoded.recipes.clock import Clock
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import GRACE_S, FencedLock
-from znoded.recipes.names import queue
-
-#: In front of the name of what a lock-delay keeps of a holder whose session expired.
-KEPT = "kept-"
+from znoded.recipes.names import holder
 
 T = TypeVar("T")
 
@@ -96,13 +93,13 @@ class FencedElection:
         """Who leads, None if nobody does; asked by anybody, who need not campaign. Raises KazooException."""
         while True:
             try:
-                contenders = queue(self._client.get_children(self.path))
+                leading = holder(self._client.get_children(self.path))
             except NoNodeError:
                 return None
-            if not contenders or contenders[0].name.startswith(KEPT):
+            if leading is None:
                 return None
             try:
-                data, stat = self._client.get(f"{self.path}/{contenders[0].name}")
+                data, stat = self._client.get(f"{self.path}/{leading.name}")
             except NoNodeError:
                 continue  # it went meanwhile
             return Leader(data.decode(errors="replace"), stat.czxid)

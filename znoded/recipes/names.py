@@ -19,6 +19,8 @@ from typing import NamedTuple
 EXCLUSIVE, SHARED = "__lock__", "__rlock__"
 #: What Curator looks for.
 FOR_CURATOR = "lock-"
+#: In front of the name of what a lock-delay keeps of a holder whose session expired.
+KEPT = "kept-"
 
 #: As the server writes it; a single `-` in front of it is the end of a name of Curator's.
 _SEQUENCE = re.compile(r"(?:(?<=[_-])-\d{9,10}|\d{10})$")
@@ -31,6 +33,11 @@ class Contender(NamedTuple):
     sequence: int
     name: str
     is_shared: bool
+
+    @property
+    def is_second(self) -> bool:
+        """Whether it is the znode that one of ours has for Curator."""
+        return f"__{FOR_CURATOR}" in self.name
 
 
 def prefixes(own_id: str, is_shared: bool) -> tuple[str, str]:
@@ -47,8 +54,13 @@ def parse(name: str) -> Contender | None:
 
 def queue(children: Iterable[str]) -> list[Contender]:
     """All contenders in order, one znode of each: those of ours that Curator looks for are left out."""
-    found = [each for each in map(parse, children) if each and f"__{FOR_CURATOR}" not in each.name]
-    return _in_order(found)
+    return _in_order(each for each in map(parse, children) if each and not each.is_second)
+
+
+def holder(children: Iterable[str]) -> Contender | None:
+    """The first in line, unless that is only what a lock-delay keeps, or what is left of one of ours."""
+    line = _in_order(filter(None, map(parse, children)))
+    return None if not line or line[0].is_second or line[0].name.startswith(KEPT) else line[0]
 
 
 def own(children: Iterable[str], own_id: str) -> list[Contender]:

@@ -313,7 +313,8 @@ def test_what_a_lock_delay_keeps_is_no_holder(house: ApiHouse, other: str) -> No
         house.done("session/keepalive", {"session": other})
     told = info(house)
     assert (told["holder"], told["waiting"]) == (None, 1)
-    assert not house.done("fence/check", {"lock": LOCK, "token": held})["valid"]
+    checked = house.done("fence/check", {"lock": LOCK, "token": held})
+    assert (checked["valid"], checked["holder"]) == (False, None)
     assert [line["leader"] and line["leader"]["token"] for line in observer.lines()] == [held, None]
     assert not waiting.is_answered
 
@@ -548,18 +549,28 @@ def test_a_member_that_stops_has_nobody_left_in_line(house: ApiHouse, session: s
     assert stopped.called
 
 
-def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse, other: str) -> None:
+def pair_in_line(house: ApiHouse) -> tuple[list[str], int]:
+    """The two znodes of a FencedLock that holds, and its token."""
     pair = [f"{LOCK}/fenced-x__lock__0000000001", f"{LOCK}/fenced-x__lock__lock-0000000002"]
     house.put(LOCK)
-    held = house.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})["revision"]
+    return pair, house.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})["revision"]
+
+
+def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse) -> None:
+    pair, held = pair_in_line(house)
     told = info(house)
     assert (told["holder"]["key"], told["holder"]["token"], told["waiting"]) == (pair[0], held, 0)
+
+
+def test_half_a_contender_holds_nothing_and_is_waited_for(house: ApiHouse, other: str) -> None:
+    pair, held = pair_in_line(house)
     waiting = acquire(house, other)
     house.done("txn", {"then": [{"op": "delete", "key": pair[0]}]})
     assert not waiting.is_answered, "the second one is in line all the same"
     told = info(house)
     assert (told["holder"], told["held_since_ms"], len(told["waiters"]), told["waiting"]) == (None, None, 1, 1)
-    assert not house.done("fence/check", {"lock": LOCK, "token": held})["valid"]
+    checked = house.done("fence/check", {"lock": LOCK, "token": held})
+    assert (checked["valid"], checked["holder"]) == (False, None)
     observer = house.dial()
     observer.send(f"election/observe?election={LOCK}")
     house.settle()

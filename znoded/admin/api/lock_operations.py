@@ -79,9 +79,7 @@ class LockOperations:
         """Whether the holder's token is this one."""
         await self._backend.fresh()
         lock = asked["lock"].encode()
-        holder = await self._locks.queues.first(lock)
+        first = await self._locks.queues.first(lock)
         self._locks.require_readable(lock, identities)
-        if holder is None:
-            return {"valid": False, "holder": None, **after_barrier(self._backend)}
-        is_valid = self._locks.is_held(holder) and holder.token == asked["token"]
-        return {"valid": is_valid, "holder": holder.token, **after_barrier(self._backend)}
+        held = first.token if first is not None and self._locks.is_held(first) else None
+        return {"valid": held == asked["token"], "holder": held, **after_barrier(self._backend)}
