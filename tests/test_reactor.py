@@ -58,6 +58,17 @@ reactor.call_soon(first)
 reactor.call_soon(lambda: print("second"))
 reactor.run()
 """
+#: As `timeout make run` ends it: both pass the signal on.
+TWO_SIGNALS = """
+import signal
+from twisted.logger import globalLogPublisher
+from znoded.reactor import set_up_reactor
+reactor = set_up_reactor()
+globalLogPublisher.addObserver(lambda event: "log_failure" in event and print("traceback"))
+reactor.callWhenRunning(lambda: [signal.raise_signal(signal.SIGTERM) for _ in range(2)])
+reactor.run()
+print("ended")
+"""
 
 
 def printed_by(program: str) -> list[str]:
@@ -79,6 +90,10 @@ def test_a_socket_that_an_earlier_one_removed_is_not_served() -> None:
 
 def test_it_outlives_errors_in_connection_lost_and_ends_on_a_signal() -> None:
     assert printed_by(READERS.format(read="return CONNECTION_LOST", run="reactor.run()")) == ["read", "read"]
+
+
+def test_a_second_signal_is_no_error() -> None:
+    assert printed_by(TWO_SIGNALS) == ["ended"]
 
 
 def test_what_a_call_asks_for_soon_comes_behind_the_sockets() -> None:

@@ -6,9 +6,11 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from twisted.internet.epollreactor import EPollReactor
+from twisted.internet.error import ReactorNotRunning
 from twisted.internet.main import installReactor
 
 
@@ -25,6 +27,11 @@ class LeanReactor(EPollReactor):
         If `call` raises, the main loop logs that, and the calls behind it stay queued.
         """
         self._soon.append(call)
+
+    def stop(self) -> None:
+        """Begin to wind up, unless that has begun: a second signal is no error."""
+        with suppress(ReactorNotRunning):
+            super().stop()
 
     def runUntilCurrent(self) -> None:
         """Run the timers that are due, then what is to be called soon; what that asks for comes behind the sockets."""
