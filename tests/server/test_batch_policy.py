@@ -44,11 +44,25 @@ def test_a_system_that_refuses_does_no_harm(monkeypatch: pytest.MonkeyPatch) -> 
     assert seen == [os.SCHED_OTHER, os.SCHED_OTHER]
 
 
-def test_the_system_is_asked_at_the_start_and_not_against_a_later_choice(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[int] = []
-    monkeypatch.setattr(os, "sched_setscheduler", lambda _thread, policy, _parameters: asked.append(policy))
-    monkeypatch.setattr(os, "sched_getscheduler", lambda _thread: os.SCHED_OTHER)
+@pytest.fixture
+def given(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The policies that a thread was given, the one that it has at the end."""
+    given = [os.SCHED_OTHER]
+    monkeypatch.setattr(os, "sched_setscheduler", lambda _thread, policy, _parameters: given.append(policy))
+    monkeypatch.setattr(os, "sched_getscheduler", lambda _thread: given[-1])
+    return given
+
+
+def test_the_system_is_asked_at_the_start(given: list[int]) -> None:
+    BatchPolicy()
+    assert given == [os.SCHED_OTHER, os.SCHED_OTHER]
+
+
+def test_what_the_operator_chooses_later_stays(given: list[int]) -> None:
     policy = BatchPolicy()
-    monkeypatch.setattr(os, "sched_getscheduler", lambda _thread: os.SCHED_FIFO)
     policy.switch(True)
-    assert asked == [os.SCHED_OTHER]
+    for chosen in (os.SCHED_FIFO, os.SCHED_BATCH):
+        given.append(chosen)
+        for on in (False, True):
+            policy.switch(on)
+            assert given[-1] == chosen

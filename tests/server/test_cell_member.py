@@ -91,7 +91,7 @@ class FollowersHouse(House):
     def pass_time(self, time_ms: int) -> None:
         """Let reports be made meanwhile."""
         self.now_ms += time_ms
-        self.member._report_sessions()
+        self.member._tick()
 
 
 @pytest.fixture

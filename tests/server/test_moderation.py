@@ -87,5 +87,5 @@ def test_it_tells_once_that_a_crowd_has_come_and_once_that_it_has_left(member: S
     member.rests_behind(CROWD)
     for told in ([True], [True, False], [True, False]):
         member.now_s += CROWD_LEFT_S * 0.6
-        member._moderation.look_for_crowd()
+        member._moderation.expire_crowd()
         assert member.crowds == told

@@ -28,3 +28,5 @@ class BatchPolicy:
             if os.sched_getscheduler(0) == self._policy:
                 os.sched_setscheduler(0, policy, os.sched_param(0))
                 self._policy = policy
+            else:
+                self._policy = os.SCHED_OTHER  # a SCHED_BATCH that is found later is somebody else's

@@ -113,8 +113,8 @@ class CellMember(Member):
         self._readiness = Readiness(reactor, self.cell.confirm_reads, self._missing)
         self._batch_policy = BatchPolicy()
         self._roster = CellRoster(self.tree)
-        self._reporting = LoopingCall(self._report_sessions)
-        self._reporting.clock = reactor
+        self._ticking = LoopingCall(self._tick)
+        self._ticking.clock = reactor
         self._leaderless_since_ms: int | None = self.monotonic_ms()
         self._is_cut_off = False
         self._leads_since_ms = 0
@@ -123,12 +123,12 @@ class CellMember(Member):
     def _begin(self) -> Deferred[None]:
         """There may be no leader yet, and clients may come already."""
         self._leaderless_since_ms = self.monotonic_ms()
-        self._reporting.start(report_interval_ms(self.config.tick_ms) / 1000, now=False)
+        self._ticking.start(report_interval_ms(self.config.tick_ms) / 1000, now=False)
         return succeed(None)
 
     def stop(self) -> Any:
-        if self._reporting.running:
-            self._reporting.stop()
+        if self._ticking.running:
+            self._ticking.stop()
         return super().stop()
 
     def look_at_readiness(self) -> Deferred[str]:
@@ -221,12 +221,12 @@ class CellMember(Member):
         election_ticks = ceil(self.config.cell.election_ms / self.config.tick_ms)
         return conf_lines(self.roster.members[raft_id], text, election_ticks)
 
-    def _report_sessions(self) -> None:
+    def _tick(self) -> None:
         """Tell the leader whose clients were heard since the last time; see if there still is one, and a crowd."""
         now_ms = self.monotonic_ms()
         self._look_for_leader(now_ms)
         self._reports.report(self.admission, now_ms)
-        self._moderation.look_for_crowd()
+        self._moderation.expire_crowd()
 
     def _report_again(self) -> None:
         """There is a way to a leader again: before it confirms a read that waited, it learns whose that is."""

@@ -3,6 +3,8 @@
 To be woken costs as much as several reads, and on a machine that is full it takes the processor from who sends the
 next ones. Network cards hold back their interrupts for the same reason. A few clients never wait, however fast they
 ask, and neither does a member that has enough to do.
+
+Since a crowd is recognised here, its coming and leaving are told from here too.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ class Moderation:
     ) -> None:
         """`has_answered_all` tells that no write and no read of this member's connections waits.
 
-        `on_crowd` is told when a crowd has come, and by `look_for_crowd` when it has left.
+        `on_crowd` is told when a crowd has come, and by `expire_crowd` when it has left.
         """
         self._serve = serve
         self._has_answered_all = has_answered_all
@@ -60,7 +62,7 @@ class Moderation:
         if len(received) < ENOUGH_CONNECTIONS and now_s < self._crowded_until_s and self._has_answered_all():
             time.sleep(REST_S)
 
-    def look_for_crowd(self) -> None:
+    def expire_crowd(self) -> None:
         """Tell if the crowd has left; for a timer, since nobody may ask anything after it."""
         if self._has_crowd and time.monotonic() >= self._crowded_until_s + CROWD_LEFT_S:
             self._has_crowd = False
