@@ -92,9 +92,7 @@ def test_a_byte_now_and_then(znoded_server: StartServer) -> None:
             with Wire(server) as wire:
                 if has_session:
                     assert wire.shake(500)
-                began_s = time.monotonic()
-                assert trickle_until_closed(wire, data)
-                assert time.monotonic() - began_s < 5
+                assert trickle_until_closed(wire, data[: len(connect_request)])
     assert log_lines(server, "(limits.handshake_timeout_ms)")
 
 

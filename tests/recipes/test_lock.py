@@ -214,11 +214,17 @@ def test_a_timeout_counts_while_the_server_is_asked_for_the_sessions(
 ) -> None:
     client = connect(timeout_s=60.0)
     is_over = threading.Event()
-    monkeypatch.setattr(session, "_conf", lambda _client: str(is_over.wait(PATIENCE_S)))
-    began_s = time.monotonic()
+    is_answered = threading.Event()
+
+    def answer_late(_client: KazooClient) -> str:
+        is_over.wait(PATIENCE_S)
+        is_answered.set()
+        return ""
+
+    monkeypatch.setattr(session, "_conf", answer_late)
     with pytest.raises(AcquireTimeout):
         FencedLock(client, path).acquire(timeout_s=0.1)
-    assert time.monotonic() - began_s < PATIENCE_S / 2
+    assert not is_answered.is_set()
     is_over.set()
     eventually(lambda: not queue_of(client, path))
 
