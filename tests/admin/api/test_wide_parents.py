@@ -121,6 +121,19 @@ def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
     assert (fence(wide, tokens[0])["valid"], fence(wide)["holder"]) == (False, tokens[1])
 
 
+def test_other_writes_during_the_look_do_not_cost_another_one(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+    keys = [contend(wide) for _ in range(9)]
+    ask(wide, "lock/info", {"lock": LOCK})
+    for _ in range(3):
+        wide.turn()
+    ask(wide, "txn", {"then": [{"op": "put", "key": "/other", "value": ""}]})
+    wide.commit()
+    wide.settle()
+    contend(wide)
+    monkeypatch.setattr(queues.Queues, "_bring_up", None)
+    assert fence(wide)["holder"] == czxid_of(wide.member.tree.nodes[keys[0].encode()])
+
+
 @pytest.mark.parametrize("turns", range(8))
 def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_look(wide: ApiHouse, turns: int) -> None:
     wide.put(f"/zookeeper/lock_delay{LOCK}", b"30000")

@@ -173,7 +173,8 @@ class Queues:
             return found
 
         found = await sorted_in_slices(self._backend, tuple(tree.children.get(lock, ())), contenders)
-        self._kept[lock] = Queue(lock, revision, tree.zxid, found, second_count)
+        whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
+        self._kept[lock] = Queue(lock, revision, whole_from, found, second_count)
         if len(self._kept) > QUEUES:
             self._kept.popitem(last=False)
 
