@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import accumulate, chain, combinations_with_replacement
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -11,8 +12,8 @@ from hypothesis import strategies as st
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
-from znoded.zab_raft.core.log import RaftLog
-from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot
+from znoded.zab_raft.core.log import PORTION_ENTRIES, RaftLog
+from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot, size_bytes
 from znoded.zab_raft.core.stored import StoredLog
 
 THREE = Configuration.of([1, 2, 3])
@@ -305,3 +306,14 @@ def test_what_is_applied_is_no_object_for_the_garbage_collector() -> None:
     log.applied_to(2)
     kept = chain.from_iterable(each for each in vars(log.stored).values() if isinstance(each, list))
     assert [each for each in kept if isinstance(each, Entry)] == entries_of([1], 3)
+
+
+@pytest.mark.parametrize("fitting", [0, 1, PORTION_ENTRIES - 1, PORTION_ENTRIES, 2 * PORTION_ENTRIES + 1])
+def test_a_slice_has_what_fits_and_makes_few_entries_more(fitting: int) -> None:
+    """A leader stood still for 200 ms when it made 32,000 applied entries for each message to a member that lags."""
+    entries = [Entry(index, 1, EntryKind.COMMAND, bytes(1_000)) for index in range(1, 10 * PORTION_ENTRIES)]
+    log = RaftLog(StoredLog(Snapshot(0, 0, THREE), entries), len(entries))
+    log.applied_to(log.take_committed(1 << 30)[-1].index)
+    with patch.object(log.stored, "slice", wraps=log.stored.slice) as made:
+        assert log.slice(1, len(entries) + 1, size_bytes(entries[:fitting])) == entries[: max(fitting, 1)]
+    assert sum(end - first for (first, end), _ in made.call_args_list) <= fitting + PORTION_ENTRIES

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import accumulate
 
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, Snapshot, changes_among, size_bytes
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.core.unstable import Unstable
+
+#: A slice is taken so many entries at a time: applied ones have to be made anew, so few are made that do not fit.
+PORTION_ENTRIES = 512
 
 
 class RaftLog:
@@ -63,14 +68,25 @@ class RaftLog:
 
     def slice(self, first_index: int, end_index: int, most_bytes: int) -> list[Entry]:
         """Entries from `first_index` to before `end_index`; of several, no more than `most_bytes`."""
+        entries: list[Entry] = []
+        for start_index in range(first_index, end_index, PORTION_ENTRIES):
+            portion = self._between(start_index, min(start_index + PORTION_ENTRIES, end_index))
+            portion_bytes = size_bytes(portion)
+            if portion_bytes > most_bytes:
+                entries += portion[: _count_within(portion, most_bytes)]
+                return entries or portion[:1]
+            entries += portion
+            most_bytes -= portion_bytes
+        return entries
+
+    def _between(self, first_index: int, end_index: int) -> list[Entry]:
         offset = self.unstable.offset
-        end_index = min(end_index, first_index + most_bytes // ENTRY_OVERHEAD_BYTES + 1)  # no more can fit
         entries: list[Entry] = []
         if first_index < min(end_index, offset):
             entries = self.stored.slice(first_index, min(end_index, offset))
         if end_index > max(first_index, offset):
             entries = entries + self.unstable.entries[max(first_index - offset, 0) : end_index - offset]
-        return _limited(entries, most_bytes)
+        return entries
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Put entries at their indexes, the first of which follows some entry that is there."""
@@ -160,11 +176,7 @@ class RaftLog:
             raise InvariantBroken(f"changes at {[entry.index for entry in changes]}, and none is committed")
 
 
-def _limited(entries: list[Entry], most_bytes: int) -> list[Entry]:
-    if size_bytes(entries) > most_bytes:  # seldom, and to ask so takes a third of the time of the loop
-        total_bytes = 0
-        for count, entry in enumerate(entries):
-            total_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
-            if total_bytes > most_bytes and count:
-                return entries[:count]
-    return entries
+def _count_within(entries: Sequence[Entry], most_bytes: int) -> int:
+    """How many of the first entries have no more than `most_bytes` together."""
+    totals_bytes = accumulate(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries)
+    return bisect_right(list(totals_bytes), most_bytes)
