@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate
 
@@ -179,4 +178,4 @@ class RaftLog:
 def _count_within(entries: Sequence[Entry], most_bytes: int) -> int:
     """How many of the first entries have no more than `most_bytes` together."""
     totals_bytes = accumulate(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries)
-    return bisect_right(list(totals_bytes), most_bytes)
+    return sum(total_bytes <= most_bytes for total_bytes in totals_bytes)
