@@ -1,4 +1,4 @@
-"""A crowd of watchers on real sockets, which is notified past the queues of its connections."""
+"""A crowd on real sockets, which is notified and answered in one go."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from tests.server.harness import Client, House, create, exists, get_children, ge
 from tests.server.test_polling import connected
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op, Perm
+from znoded.server.connection import SMALL_OUTPUT_BYTES
 from znoded.server.delivery import CROWD_WATCHERS
+from znoded.server.sender import PlainSender
 
 CREATED, CHANGED, CHILDREN_CHANGED = (-1, 1), (-1, 3), (-1, 4)
 #: Sent behind all else, so that a test knows without waiting that nothing more comes.
@@ -152,3 +154,31 @@ def test_one_that_was_reset_ends_and_the_others_are_told(house: House, crowd: li
     write(house, set_data(1, b"/a"))
     assert gone.server.disconnected
     assert_told([first, *others], CHANGED)
+
+
+def test_each_writer_of_a_batch_gets_its_own_answers_once(house: House, crowd: list[Watcher]) -> None:
+    for xid, writer in enumerate(crowd):
+        writer.send(create(xid, b"/%d" % xid), get_data(100 + xid, b"/a"))
+    house.replica.commit()
+    assert [writer.replies() for writer in crowd] == [[(xid, 0), (100 + xid, 0)] for xid in range(len(crowd))]
+    assert not any(writer.connection.out or writer.connection.out_bytes for writer in crowd)
+
+
+def test_large_answers_are_not_joined_for_all_at_once(
+    house: House, crowd: list[Watcher], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(house, create(1, b"/big", bytes(SMALL_OUTPUT_BYTES)))
+    small, large, *_ = crowd
+    send_each = PlainSender.send_each
+    together: list[bytes] = []
+
+    def noting(senders: list[PlainSender], outputs: list[bytes]) -> None:
+        together.extend(outputs)
+        send_each(senders, outputs)
+
+    monkeypatch.setattr(PlainSender, "send_each", noting)
+    small.send(create(2, b"/b"), get_data(3, b"/a"))
+    large.send(create(2, b"/c"), get_data(3, b"/big"))
+    house.replica.commit()
+    assert [len(output) <= SMALL_OUTPUT_BYTES for output in together] == [True]
+    assert_told([small, large], (2, 0), (3, 0))

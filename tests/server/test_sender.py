@@ -83,17 +83,18 @@ def test_a_transport_that_queues_gets_no_more_than_a_part_at_a_time() -> None:
     assert sender.send_part(DATA, 0) == 0
 
 
-def test_a_broadcast_queues_for_each_what_its_socket_did_not_take() -> None:
+def test_sending_to_many_queues_for_each_what_its_socket_did_not_take() -> None:
     with closing(Pair()) as gone, closing(Pair()) as full, closing(Pair()) as empty:
         gone.accepted.shutdown(socket.SHUT_WR)
         filled_bytes = 0
         with suppress(BlockingIOError):
             while True:
                 filled_bytes += full.accepted.send(bytes(PART_BYTES))
-        PlainSender.broadcast([cast(PlainSender, pair.sender) for pair in (gone, full, empty)], DATA)
+        senders = [cast(PlainSender, pair.sender) for pair in (gone, full, empty)]
+        PlainSender.send_each(senders, [b"lost", DATA[1:], DATA])
         gone.reactor.advance(0)
         assert gone.transport.disconnected
-        for pair, expected in ((full, bytes(filled_bytes) + DATA), (empty, DATA)):
+        for pair, expected in ((full, bytes(filled_bytes) + DATA[1:]), (empty, DATA)):
             assert pair.sender.blocked
             pair.client.settimeout(30)
             received = bytearray()

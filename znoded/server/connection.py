@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
 #: Input is parsed until this much output has been made; then it is sent before more is parsed.
 OUTPUT_SLICE_BYTES = 256 * 1024
+#: So much output is joined for many connections before any is sent. Of more, the copies would add up.
+SMALL_OUTPUT_BYTES = 4096
 #: What is kept waits for the read gate, and no number of bytes ends that.
 UNTIL_CONFIRMED = sys.maxsize
 
@@ -346,6 +348,24 @@ class ClientConnection(Protocol):
             sender.send(data)
         return not sender.blocked
 
+    @staticmethod
+    def flush_small(connections: Iterable[ClientConnection]) -> None:
+        """`flush` in one go those that have little to send, and a way straight to the socket; others keep `out`."""
+        senders, outputs = [], []
+        for connection in connections:
+            sender = connection._sender
+            if (
+                0 < connection.out_bytes <= SMALL_OUTPUT_BYTES
+                and type(sender) is PlainSender
+                and not sender.blocked
+                and connection.state is OPEN
+            ):
+                senders.append(sender)
+                outputs.append(b"".join(connection.out))
+                connection.out.clear()
+                connection.out_bytes = 0
+        PlainSender.send_each(senders, outputs)
+
     def _take_slice(self) -> bytes:
         count = size_bytes = 0
         for frame in self.out:
@@ -394,7 +414,7 @@ class ClientConnection(Protocol):
                 senders.append(sender)
             else:
                 others.append(watcher)
-        PlainSender.broadcast(senders, frame)
+        PlainSender.send_each(senders, [frame] * len(senders))
         return others
 
     def _check_output_limit(self) -> None:

@@ -125,6 +125,7 @@ class Delivery:
     def flush(self) -> None:
         """Send what the batch made."""
         touched, self._to_flush = self._to_flush, []
+        ClientConnection.flush_small(touched)
         self._count_answers(touched)
         for connection in touched:
             connection.touched = False
@@ -132,7 +133,8 @@ class Delivery:
                 connection.waits_for_writes = False
                 self._member.turns.wait(connection)
             try:
-                connection.flush()
+                if connection.out:
+                    connection.flush()
                 connection.forget_waiting_bytes()
                 if not connection.is_reading:
                     connection.go_on()

@@ -78,18 +78,18 @@ class PlainSender(Sender):
             self._queue(data[sent:])
 
     @staticmethod
-    def broadcast(senders: Sequence[PlainSender], data: bytes) -> None:
-        """`send` the same by each of these, none of which is blocked.
+    def send_each(senders: Sequence[PlainSender], outputs: Sequence[bytes]) -> None:
+        """`send` its output by each of these, none of which is blocked or is there twice.
 
         As little as possible is done between two sends: each system call leaves the processor's caches cold.
         """
-        size_bytes = len(data)
-        for place, socket_send in enumerate([sender._socket_send for sender in senders]):
+        socket_sends = [sender._socket_send for sender in senders]
+        for place, data in enumerate(outputs):
             try:
-                sent = socket_send(data)
+                sent = socket_sends[place](data)
             except OSError:
                 sent = 0  # `send` meets it again, and knows what to do
-            if sent < size_bytes:
+            if sent < len(data):
                 senders[place].send(data[sent:])
 
     def send_part(self, data: bytes, start: int) -> int:
