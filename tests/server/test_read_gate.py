@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 
 from tests.server.harness import Client, House, close, get_data, ping
-from znoded.server.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, ReadGate
-from znoded.zab_raft.cell.crowd import PATIENCE_PER_REQUEST_S
+from znoded.server.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, ReadGate
 
 
 class GatedHouse(House):
@@ -133,7 +132,7 @@ def test_a_read_whose_crowd_stays_away_gets_a_round_of_its_own(house: GatedHouse
     client = just_answered(house, CROWD_CONNECTIONS)[0]
     client.send(get_data(2, b"/"))
     assert house.rounds == []
-    house.clock.advance(CROWD_CONNECTIONS * PATIENCE_PER_REQUEST_S)
+    house.clock.advance(CROWD_CONNECTIONS * PATIENCE_PER_READ_S)
     assert client.replies() == []
     house.confirm()
     assert client.replies() == [(2, 0)]

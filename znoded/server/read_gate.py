@@ -25,6 +25,8 @@ HELD_BYTES_LIMIT = 256 * 1024
 #: Behind a round for so many connections the next waits a moment for them, but for no more than fill a round.
 CROWD_CONNECTIONS = 16
 FULL_ROUND_CONNECTIONS = 32
+#: About what it takes to answer a read and to get the next.
+PATIENCE_PER_READ_S = 50e-6
 
 
 class ReadGate:
@@ -45,7 +47,7 @@ class ReadGate:
         self._report = report
         self._reactor = reactor
         self._pipeline = pipeline
-        self._readers = Crowd(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, self.ask)
+        self._readers = Crowd(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, self.ask)
         self._collecting: list[ClientConnection] = []
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []

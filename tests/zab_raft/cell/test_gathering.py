@@ -9,7 +9,7 @@ import pytest
 
 from tests.zab_raft.cell.cell import Cell
 from tests.zab_raft.cell.journal import change_command
-from znoded.zab_raft.cell import crowd
+from znoded.zab_raft.cell import gathering
 from znoded.zab_raft.cell.gathering import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
 from znoded.zab_raft.core.messages import AppendRequest
 
@@ -90,8 +90,8 @@ def test_what_goes_ahead_of_reads_neither_waits_nor_overtakes(quick_path: Path) 
 
 def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, count: int) -> Cell:
     """Member 1 has committed so many at once. It is patient for a moment for each that it expects."""
+    monkeypatch.setattr(gathering, "PATIENCE_PER_WRITE_S", MOMENT_S)
     cell = with_uncommitted(path, count)
-    monkeypatch.setattr(crowd, "PATIENCE_PER_REQUEST_S", MOMENT_S)
     cell[2].log_thread.release()
     cell.run_until(lambda: cell[1].replica.applied_index == cell[1].replica.last_index, MOMENT_S)
     return cell

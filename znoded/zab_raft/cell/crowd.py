@@ -13,36 +13,35 @@ from znoded.zab_raft.log_thread import Reactor
 
 #: The share of a crowd that is waited for; the last ones would hold up all others.
 EXPECTED_SHARE = 7 / 8
-#: The longest wait, for each that is expected: about what it takes to answer a request and to get the next.
-PATIENCE_PER_REQUEST_S = 50e-6
 
 
 class Crowd:
     """Says whether enough requests have come for the next batch."""
 
-    def __init__(self, reactor: Reactor, least: int, most: int, gave_up: Callable[[], None]) -> None:
+    def __init__(self, reactor: Reactor, least: int, most: int, patience_s: float, gave_up: Callable[[], None]) -> None:
         """Fewer than `least` requests are no crowd, and no more than `most` are waited for.
 
-        `gave_up` is called when they did not come in time.
+        The wait lasts `patience_s` at most for each that is expected. `gave_up` is called when that was not enough.
         """
         self._reactor = reactor
         self._least = least
         self._most = most
+        self._patience_s = patience_s
         self._gave_up = gave_up
         self._expected = 0
-        self._patience: Any = None
+        self._timer: Any = None
 
     def expect(self, count: int) -> None:
         """So many requests are answered just now, or wait already. A wait that has begun does not become longer."""
         if count >= self._least and not self._expected:
             self._expected = min(int(count * EXPECTED_SHARE), self._most)
-            self._patience = self._reactor.callLater(self._expected * PATIENCE_PER_REQUEST_S, self._give_up)
+            self._timer = self._reactor.callLater(self._expected * self._patience_s, self._give_up)
 
     def has_come(self, waiting: int) -> bool:
         """Whether no more are expected than the `waiting` ones; that ends the wait."""
         if 0 < self._expected <= waiting:
             self._expected = 0
-            self._patience.cancel()
+            self._timer.cancel()
         return not self._expected
 
     def _give_up(self) -> None:

@@ -18,13 +18,15 @@ BUSY_ENTRIES = 8
 FULL_BATCH_COMMANDS = 128
 #: So many, just committed or waiting, are a crowd.
 CROWD_COMMANDS = 32
+#: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
+PATIENCE_PER_WRITE_S = 100e-6
 
 
 class Gathering:
     """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended."""
 
     def __init__(self, reactor: Reactor, wake: Callable[[], None]) -> None:
-        self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, wake)
+        self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, PATIENCE_PER_WRITE_S, wake)
         self._committed_index = 0
 
     def is_over(self, node: Node, waiting: int) -> bool:
