@@ -180,5 +180,6 @@ def test_large_answers_are_not_joined_for_all_at_once(
     small.send(create(2, b"/b"), get_data(3, b"/a"))
     large.send(create(2, b"/c"), get_data(3, b"/big"))
     house.replica.commit()
-    assert [len(output) <= SMALL_OUTPUT_BYTES for output in together] == [True]
+    [output] = together
+    assert len(output) <= SMALL_OUTPUT_BYTES
     assert_told([small, large], (2, 0), (3, 0))

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 #: Input is parsed until this much output has been made; then it is sent before more is parsed.
 OUTPUT_SLICE_BYTES = 256 * 1024
-#: So much output is joined for many connections before any is sent. Of more, the copies would add up.
+#: The most that a connection may have for `flush_small`, which holds the joined copies of all connections at once.
 SMALL_OUTPUT_BYTES = 4096
 #: What is kept waits for the read gate, and no number of bytes ends that.
 UNTIL_CONFIRMED = sys.maxsize
@@ -350,7 +350,10 @@ class ClientConnection(Protocol):
 
     @staticmethod
     def flush_small(connections: Iterable[ClientConnection]) -> None:
-        """`flush` in one go those that have little to send, and a way straight to the socket; others keep `out`."""
+        """Send in one go what these have in `out`, where it is small and can go straight to the socket.
+
+        The others are left for `flush`.
+        """
         senders, outputs = [], []
         for connection in connections:
             sender = connection._sender

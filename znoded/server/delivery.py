@@ -133,7 +133,7 @@ class Delivery:
                 connection.waits_for_writes = False
                 self._member.turns.wait(connection)
             try:
-                if connection.out:
+                if connection.out:  # seldom, which saves a call for each
                     connection.flush()
                 connection.forget_waiting_bytes()
                 if not connection.is_reading:

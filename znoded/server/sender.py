@@ -79,7 +79,7 @@ class PlainSender(Sender):
 
     @staticmethod
     def send_each(senders: Sequence[PlainSender], outputs: Sequence[bytes]) -> None:
-        """`send` its output by each of these, none of which is blocked or is there twice.
+        """`send` each output by the sender at the same place. No sender may be blocked, or be there twice.
 
         As little as possible is done between two sends: each system call leaves the processor's caches cold.
         """

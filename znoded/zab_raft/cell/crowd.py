@@ -18,15 +18,17 @@ EXPECTED_SHARE = 7 / 8
 class Crowd:
     """Says whether enough requests have come for the next batch."""
 
-    def __init__(self, reactor: Reactor, least: int, most: int, patience_s: float, gave_up: Callable[[], None]) -> None:
+    def __init__(
+        self, reactor: Reactor, least: int, most: int, patience_per_request_s: float, gave_up: Callable[[], None]
+    ) -> None:
         """Fewer than `least` requests are no crowd, and no more than `most` are waited for.
 
-        The wait lasts `patience_s` at most for each that is expected. `gave_up` is called when that was not enough.
+        `gave_up` is called when they did not come in time.
         """
         self._reactor = reactor
         self._least = least
         self._most = most
-        self._patience_s = patience_s
+        self._patience_per_request_s = patience_per_request_s
         self._gave_up = gave_up
         self._expected = 0
         self._timer: Any = None
@@ -35,7 +37,7 @@ class Crowd:
         """So many requests are answered just now, or wait already. A wait that has begun does not become longer."""
         if count >= self._least and not self._expected:
             self._expected = min(int(count * EXPECTED_SHARE), self._most)
-            self._timer = self._reactor.callLater(self._expected * self._patience_s, self._give_up)
+            self._timer = self._reactor.callLater(self._expected * self._patience_per_request_s, self._give_up)
 
     def has_come(self, waiting: int) -> bool:
         """Whether no more are expected than the `waiting` ones; that ends the wait."""

@@ -10,7 +10,7 @@ from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, Snapshot,
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.core.unstable import Unstable
 
-#: A slice is taken so many entries at a time: applied ones have to be made anew, so few are made that do not fit.
+#: A slice grows by so many entries at a time: applied ones are made anew, and those that do not fit are wasted.
 PORTION_ENTRIES = 512
 
 
