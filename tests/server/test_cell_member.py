@@ -24,6 +24,7 @@ from znoded.server.membership import configured_roster
 from znoded.server.moderation import CROWD_CONNECTIONS
 from znoded.server.readiness import PATIENCE_S
 from znoded.server.session_reports import TELL_AGAIN_MS
+from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.sessions import session_password
@@ -523,3 +524,8 @@ def test_it_is_scheduled_as_a_batch_while_a_crowd_asks(house: FollowersHouse, mo
     monkeypatch.setattr(moderation, "CROWD_LEFT_S", -1.0)
     house.clock.advance(TICK_MS / 1000)
     assert switched == [True, False]
+
+
+def test_its_clients_are_counted_by_session(house: FollowersHouse) -> None:
+    commands = [encode_command(number, 7 + number % 2, number, number, Op.SET_DATA, b"", b"") for number in range(5)]
+    assert house.member.count_clients(commands) == 2

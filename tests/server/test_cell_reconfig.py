@@ -77,6 +77,10 @@ class TreeMachine:
     def leader_reached(self) -> None:
         """Nobody told it anything."""
 
+    def count_clients(self, commands: list[bytes]) -> int:
+        """Nobody is waited for."""
+        return 1
+
     def work_ahead(self) -> None:
         """Nothing is in a hurry."""
 

@@ -39,6 +39,7 @@ from znoded.server.session_reports import SessionReports, report_interval_ms, se
 from znoded.server.sessions import LiveSession
 from znoded.server.wall_clock import wall_ms
 from znoded.tree import reconfig
+from znoded.tree.commands import SESSION_SLICE
 from znoded.tree.tables import NODES, ReadTable
 from znoded.zab_raft.cell.machine import Plan, Refusal
 from znoded.zab_raft.cell.options import CellOptions
@@ -307,6 +308,10 @@ class CellMember(Member):
             sizes = set(map(len, commands))
             least = min(sizes) if least < 0 else min(least, *sizes)
             self._proposal_bytes = (len(commands[-1]), least, max(most, *sizes))
+
+    def count_clients(self, commands: list[bytes]) -> int:
+        """CellMachine: a client is a session."""
+        return len({command[SESSION_SLICE] for command in commands})
 
     def work_ahead(self) -> None:
         """CellMachine: pack the history, which is a fifth of the cost of applying a write."""

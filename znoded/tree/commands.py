@@ -26,6 +26,8 @@ from znoded.tree.acl import Identity
 #: Time in ms since the epoch, session id, attach, sequence, op, length of the identities in bytes.
 HEAD = struct.Struct(">qqqqii")
 HEAD_BYTES = HEAD.size
+#: Where the session id lies in a command.
+SESSION_SLICE = slice(8, 16)
 #: `HEAD` in two steps: time, session id and attach are packed once for the commands that come together.
 HEAD_PREFIX = struct.Struct(">qqq")
 HEAD_FROM_PREFIX = struct.Struct(f">{HEAD_PREFIX.size}sqii")

@@ -116,6 +116,9 @@ class CellJournal:
     def leader_reached(self) -> None:
         self.reached += 1
 
+    def count_clients(self, commands: list[bytes]) -> int:
+        return len({each.partition(b" ")[0] for each in commands})
+
     def work_ahead(self) -> None:
         self.worked_ahead += 1
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.cell.cell import Cell
-from tests.zab_raft.cell.journal import change_command
+from tests.zab_raft.cell.journal import change_command, command
 from znoded.zab_raft.cell import gathering
 from znoded.zab_raft.cell.gathering import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
 from znoded.zab_raft.core.messages import AppendRequest
@@ -88,10 +88,18 @@ def test_what_goes_ahead_of_reads_neither_waits_nor_overtakes(quick_path: Path) 
     assert batches(cell) == [gathered, [b"end 1 "]]
 
 
-def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, count: int) -> Cell:
-    """Member 1 has committed so many at once. It is patient for a moment for each that it expects."""
+def writes_of(clients: int, writes_each: int = 1) -> list[bytes]:
+    """Of clients that have not written before."""
+    return [command(100 + client, 1 + write) for client in range(clients) for write in range(writes_each)]
+
+
+def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, clients: int, writes_each: int = 1) -> Cell:
+    """Member 1 has committed their writes at once. It is patient for a moment for each that it expects."""
     monkeypatch.setattr(gathering, "PATIENCE_PER_WRITE_S", MOMENT_S)
-    cell = with_uncommitted(path, count)
+    cell = with_uncommitted(path, 0)
+    assert cell[1].replica.propose(writes_of(clients, writes_each))
+    cell.run(MOMENT_S)
+    cell.network.sent.clear()
     cell[2].log_thread.release()
     cell.run_until(lambda: cell[1].replica.applied_index == cell[1].replica.last_index, MOMENT_S)
     return cell
@@ -115,6 +123,12 @@ def test_a_leader_waits_until_most_of_a_crowd_is_back(
     assert batches(cell) == [gathered]
 
 
+def test_a_burst_of_one_client_is_no_crowd(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cell = just_committed(quick_path, monkeypatch, 1, writes_each=FULL_BATCH_COMMANDS)
+    commands = propose(cell, 3)
+    assert batches(cell) == [commands]
+
+
 def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cell = just_committed(quick_path, monkeypatch, CROWD_COMMANDS)
     gathered = propose(cell, 1)
@@ -128,7 +142,7 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
 ) -> None:
     cell = with_uncommitted(quick_path, 0)
     replica = cell[1].replica
-    cell.propose(1, CROWD_COMMANDS)
+    assert replica.propose(writes_of(CROWD_COMMANDS))
     assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
     cell.run(MOMENT_S)
     turn, turns = replica._turn, itertools.count()

@@ -209,13 +209,14 @@ class CellDriver:
             self._guarded(self._do_turn, self._node)
 
     def _do_turn(self, node: Node) -> None:
+        proposals = self._proposals
         self._look_at_leader(node)
-        self._proposals.hand_over(node, self._peers.send)
-        if self._gathering.is_over(node, self._proposals.waiting_count) or self._proposals.may_go_on(node):
-            self._proposals.propose(node)
+        proposals.hand_over(node, self._peers.send)
+        if self._gathering.is_over(node, proposals.waiting_count, proposals.batch_clients) or proposals.may_go_on(node):
+            proposals.propose(node)
         self._reads.ask(node)
         self._take_readies(node)
-        if self._proposals.may_go_on(node):
+        if proposals.may_go_on(node):
             self._wake()
         self._look_at_leader(node)
 

@@ -16,7 +16,7 @@ from znoded.zab_raft.log_thread import Reactor
 BUSY_ENTRIES = 8
 #: So many are worth a batch of their own, whatever else is under way or expected.
 FULL_BATCH_COMMANDS = 128
-#: So many, just committed or waiting, are a crowd.
+#: So many, of different clients and just committed, or waiting, are a crowd.
 CROWD_COMMANDS = 32
 #: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
 PATIENCE_PER_WRITE_S = 100e-6
@@ -29,12 +29,15 @@ class Gathering:
         self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, PATIENCE_PER_WRITE_S, wake)
         self._committed_index = 0
 
-    def is_over(self, node: Node, waiting: int) -> bool:
-        """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn."""
+    def is_over(self, node: Node, waiting: int, batch_clients: int) -> bool:
+        """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn.
+
+        Of each client of the last batch one write is expected: the burst of a single one is no crowd.
+        """
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
             if node.leader == node.id:
-                self._writers.expect(committed + waiting)
+                self._writers.expect(min(committed, batch_clients) + waiting)
         if not waiting or not self._writers.has_come(waiting):
             return False
         return waiting >= FULL_BATCH_COMMANDS or node.last_index - self._committed_index < BUSY_ENTRIES

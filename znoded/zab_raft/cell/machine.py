@@ -59,6 +59,9 @@ class CellMachine(StateMachine, Protocol):
     def leader_reached(self) -> None:
         """There is a way to the leader again: what it was told last may be lost."""
 
+    def count_clients(self, commands: list[bytes]) -> int:
+        """How many different clients these come from. Only a leader's timing depends on it."""
+
     def work_ahead(self) -> None:
         """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
 

@@ -27,6 +27,8 @@ class Proposals:
 
     def __init__(self, machine: CellMachine, synced: Callable[[], frozenset[int]]) -> None:
         self.own = OwnProposals(machine.original)
+        #: How many clients the last batch came from that this member gave to the core.
+        self.batch_clients = 0
         self._machine = machine
         self._synced = synced
         self._waiting: deque[Proposal] = deque()
@@ -115,6 +117,7 @@ class Proposals:
     def _propose_commands(self, node: Node) -> None:
         commands = _first_commands(self._waiting)
         node.propose(commands)
+        self.batch_clients = self._machine.count_clients(commands)
         for _ in commands:
             self._waiting.popleft()
 
