@@ -12,6 +12,8 @@ from znoded.zab_raft.files import Files
 
 #: Where the kernel of these tests stops short.
 SHORT_WRITE_BYTES = 5
+#: Linux's number, which not every Python has.
+RWF_DSYNC = 2
 
 
 def test_write_goes_on_where_the_kernel_stopped_short(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -51,10 +53,11 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
         return Path(f"/proc/self/fd/{descriptor}").readlink().name
 
     def pwritev(descriptor: int, pieces: Sequence[bytes], offset: int, flags: int = 0) -> int:
-        if flags & os.RWF_DSYNC:
+        if flags & RWF_DSYNC:
             calls.append(("synced write", name_of(descriptor)))
         return os.pwrite(descriptor, b"".join(pieces)[:SHORT_WRITE_BYTES], offset)
 
+    monkeypatch.setattr(os, "RWF_DSYNC", RWF_DSYNC, raising=False)
     monkeypatch.setattr(os, "pwritev", pwritev)
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: calls.append(("fdatasync", name_of(descriptor))))
     monkeypatch.setattr(os, "fsync", lambda descriptor: calls.append(("fsync", name_of(descriptor))))
@@ -80,3 +83,15 @@ def test_d2_synced_write_has_all_of_it_synced(
     files.close(descriptor)
     assert asked == expected
     assert (tmp_path / "file").read_bytes() == content
+
+
+def test_d2_synced_write_takes_two_calls_where_python_lacks_the_flag(
+    tmp_path: Path, asked: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(os, "RWF_DSYNC")
+    files = Files()
+    descriptor = files.create(str(tmp_path / "file"))
+    files.write_synced(descriptor, 0, [b"whole"])
+    files.close(descriptor)
+    assert asked == [("fdatasync", "file")]
+    assert (tmp_path / "file").read_bytes() == b"whole"

@@ -45,8 +45,12 @@ class Files:
         os.fdatasync(descriptor)
 
     def write_synced(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
-        """`write`, then `sync`. Where the kernel does both in one call, the caller's thread is woken once less."""
-        if os.pwritev(descriptor, pieces, offset, os.RWF_DSYNC) != sum(map(len, pieces)):
+        """`write`, then `sync`. Where the kernel does both in one call, the caller's thread is woken once less.
+
+        A Python that was built for old C libraries, as conda's is, has no way to ask for that.
+        """
+        size_bytes = sum(map(len, pieces))
+        if not hasattr(os, "RWF_DSYNC") or os.pwritev(descriptor, pieces, offset, os.RWF_DSYNC) != size_bytes:
             self.write(descriptor, offset, pieces)
             self.sync(descriptor)
 
