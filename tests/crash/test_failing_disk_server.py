@@ -13,13 +13,22 @@ from tests.server_process import ServerProcess
 
 FAILING_DISK = """
 import errno, os, sys
-write = os.pwritev
-def write_or_fail(descriptor, pieces, offset, flags=0):
-    if flags & os.RWF_DSYNC and os.path.exists({flag!r}):
+write, sync = os.pwritev, os.fdatasync
+def fail_once():
+    if os.path.exists({flag!r}):
         os.unlink({flag!r})
         raise OSError(errno.EIO, os.strerror(errno.EIO))
+def write_or_fail(descriptor, pieces, offset, flags=0):
+    if flags:
+        fail_once()
     return write(descriptor, pieces, offset, flags)
-os.pwritev = write_or_fail
+def sync_or_fail(descriptor):
+    fail_once()
+    sync(descriptor)
+if hasattr(os, "RWF_DSYNC"):
+    os.pwritev = write_or_fail
+else:
+    os.fdatasync = sync_or_fail
 """
 
 
