@@ -48,4 +48,10 @@ MUTANTS = [
     Mutant("directory-sync-does-nothing", "files.py", "os.fsync(descriptor)", "pass"),
     Mutant("file-sync-does-nothing", "files.py", "os.fdatasync(descriptor)", "pass"),
     Mutant("synced-write-is-not-synced", "files.py", "offset, os.RWF_DSYNC)", "offset)"),
+    Mutant(
+        "synced-write-syncs-before-it-writes",
+        "files.py",
+        "self.write(descriptor, offset, pieces)\n        self.sync(descriptor)",
+        "self.sync(descriptor)\n        self.write(descriptor, offset, pieces)",
+    ),
 ]

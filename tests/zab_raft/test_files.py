@@ -46,15 +46,14 @@ def test_allocated_space_reads_as_zeros(tmp_path: Path) -> None:
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
-    """The syncs and renames that the system is asked for, each with its file's name: no reader could tell them."""
+    """The writes, syncs and renames that are asked for, each with its file's name: no reader could tell their order."""
     calls: list[tuple[str, str]] = []
 
     def name_of(descriptor: int) -> str:
         return Path(f"/proc/self/fd/{descriptor}").readlink().name
 
     def pwritev(descriptor: int, pieces: Sequence[bytes], offset: int, flags: int = 0) -> int:
-        if flags & RWF_DSYNC:
-            calls.append(("synced write", name_of(descriptor)))
+        calls.append(("synced write" if flags & RWF_DSYNC else "write", name_of(descriptor)))
         return os.pwrite(descriptor, b"".join(pieces)[:SHORT_WRITE_BYTES], offset)
 
     monkeypatch.setattr(os, "RWF_DSYNC", RWF_DSYNC, raising=False)
@@ -67,12 +66,15 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
 
 def test_d17_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[tuple[str, str]]) -> None:
     Files().replace(str(tmp_path / "file"), b"content")
-    assert asked == [("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
+    assert asked == [("write", "file.new"), ("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
 
 
 @pytest.mark.parametrize(
     ("content", "expected"),
-    [(b"whole", [("synced write", "file")]), (b"cut short", [("synced write", "file"), ("fdatasync", "file")])],
+    [
+        (b"whole", [("synced write", "file")]),
+        (b"cut short", [("synced write", "file"), ("write", "file"), ("fdatasync", "file")]),
+    ],
 )
 def test_d2_synced_write_has_all_of_it_synced(
     tmp_path: Path, asked: list[tuple[str, str]], content: bytes, expected: list[tuple[str, str]]
@@ -93,5 +95,5 @@ def test_d2_synced_write_takes_two_calls_where_python_lacks_the_flag(
     descriptor = files.create(str(tmp_path / "file"))
     files.write_synced(descriptor, 0, [b"whole"])
     files.close(descriptor)
-    assert asked == [("fdatasync", "file")]
+    assert asked == [("write", "file"), ("fdatasync", "file")]
     assert (tmp_path / "file").read_bytes() == b"whole"

@@ -47,12 +47,12 @@ class Files:
     def write_synced(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
         """`write`, then `sync`. Where the kernel does both in one call, the caller's thread is woken once less.
 
-        A Python that was built for old C libraries, as conda's is, has no way to ask for that.
+        A Python that was built against an old glibc, as conda's is, has no way to ask for that.
         """
-        size_bytes = sum(map(len, pieces))
-        if not hasattr(os, "RWF_DSYNC") or os.pwritev(descriptor, pieces, offset, os.RWF_DSYNC) != size_bytes:
-            self.write(descriptor, offset, pieces)
-            self.sync(descriptor)
+        if hasattr(os, "RWF_DSYNC") and os.pwritev(descriptor, pieces, offset, os.RWF_DSYNC) == sum(map(len, pieces)):
+            return
+        self.write(descriptor, offset, pieces)
+        self.sync(descriptor)
 
     def close(self, descriptor: int) -> None:
         """Close a file; that does not make it durable."""
