@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import ctypes
 from collections.abc import Callable
 
 
 def _of_libc() -> Callable[[int], object] | None:
-    """None where the C library is another one."""
+    """None where the C library is another one, or Python was built without ctypes."""
     try:
+        import ctypes
+
         trim: Callable[[int], object] = ctypes.CDLL(None).malloc_trim
-    except (OSError, AttributeError):
+    except (ImportError, OSError, AttributeError):
         return None
     return trim
 
