@@ -27,10 +27,16 @@ final class LockChecks {
         checks.add("inter_process_semaphore_v2", LockChecks::semaphore);
     }
 
+    /** A lock would make its parent a container, which is swept when it is empty, perhaps before a check looks at it. */
+    private static void makeLasting(CuratorFramework client, String path) throws Exception {
+        client.create().creatingParentsIfNeeded().forPath(path);
+    }
+
     private static void mutexExcludes() throws Exception {
         try (Curator curator = new Curator()) {
             CuratorFramework client = curator.client();
             client.create().creatingParentsIfNeeded().forPath("/locks/counter", "0".getBytes());
+            makeLasting(client, "/locks/mutex");
             int threads = 4;
             int rounds = 10;
             curator.concurrently(threads, each -> {
@@ -105,6 +111,7 @@ final class LockChecks {
     private static void multiLock() throws Exception {
         try (Curator curator = new Curator()) {
             CuratorFramework client = curator.client();
+            makeLasting(client, "/locks/multi-a");
             InterProcessMultiLock both = new InterProcessMultiLock(client, Arrays.asList("/locks/multi-a", "/locks/multi-b"));
             InterProcessMutex second = new InterProcessMutex(curator.client(), "/locks/multi-b");
             second.acquire();
