@@ -87,7 +87,7 @@ def failures(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.fixture(autouse=True)
 def the_process_is_left_alone(monkeypatch: pytest.MonkeyPatch, reactor: MemoryReactorClock) -> None:
     """A fake member may never finish its stop, and the deadline for that would end the process that runs the tests."""
-    monkeypatch.setattr(service, "limit_stop", lambda reactor: lambda: None)
+    monkeypatch.setattr(service, "limit_stop", lambda reactor, drain_s: lambda: None)
     monkeypatch.setattr(service, "exit_on_fatal_errors", lambda: None)
     monkeypatch.setattr("twisted.internet.reactor", reactor)
     monkeypatch.setattr("sys.setswitchinterval", lambda interval_s: None)

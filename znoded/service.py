@@ -36,7 +36,7 @@ from znoded.config.zoo_cfg.sasl import jaas_file
 from znoded.migrate.first_start import take_over_zookeeper_data
 from znoded.migrate.pages import MigrationPages
 from znoded.migrate.wiring import make_control
-from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop
+from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
 from znoded.net.garbage_collection import GarbageCollection
 from znoded.net.listen import Listener, listen
 from znoded.net.process import ProcessService, prepare_process
@@ -263,12 +263,21 @@ class MemberService(Service):
             self._begin()
 
     async def _stop(self) -> None:
-        self._supervisor.stopping()
-        stopped = limit_stop(self._reactor)
+        drain_s = self._config.client.drain_ms / 1000
+        self._supervisor.stopping(drain_s)
+        stopped = limit_stop(self._reactor, drain_s)
         try:
+            if drain_s and self._closing is None:
+                await self._drain()
             await (self._closing or self._close())
         finally:
             stopped()
+
+    async def _drain(self) -> None:
+        if self._api_port:
+            port, self._api_port = self._api_port, None
+            await port.stopListening()
+        await until_next_signal(self._reactor, self._member.drain(self._api.open_channels if self._api else ()))
 
     async def _close(self) -> None:
         if self._starting:

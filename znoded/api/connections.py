@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from twisted.python.failure import Failure
@@ -37,6 +38,23 @@ class ApiChannel(LimitedChannel):
         self.abort()
         return 1
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether its socket is closed."""
+        return self not in self.site.open_channels
+
+    def close_when_answered(self) -> None:
+        """For a drain: close after the current request. A stream or a wait for a lock ends with `stopping`."""
+        if not self.requests:
+            self.loseConnection()
+            return
+        self.persistent = 0
+        request = self.requests[0]
+        request.setHeader(b"connection", b"close")
+        interrupt, request.interrupt = request.interrupt, None
+        if interrupt is not None:
+            interrupt()
+
     def lineLengthExceeded(self, line: bytes) -> None:
         """A long key in a query gets an error; Twisted alone would close the connection without one."""
         self.refuse(Refusal.LINE_TOO_LONG)
@@ -54,3 +72,5 @@ class ApiRequest(LimitedRequest):
     """One request."""
 
     channel: ApiChannel
+    #: Ends it with the error `stopping`; set if its answer can take any time.
+    interrupt: Callable[[], None] | None = None

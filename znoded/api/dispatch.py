@@ -38,6 +38,8 @@ log = Logger()
 SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"
 #: Ends the operationId of the GET form of a read, which is the same operation as its POST form.
 BY_QUERY = "_by_query"
+#: The operations that wait for as long as their client says.
+WAITS = ("lock_acquire", "election_campaign")
 
 
 class Api(Resource):
@@ -83,6 +85,8 @@ class Api(Resource):
         answering: Deferred[str] = Deferred.fromCoroutine(self._answer(request, operation, act, asked, identities))
         self._site.answering[answering] = None
         answering.addCallback(self._answered, answering, operation)
+        if operation in WAITS:
+            request.interrupt = answering.cancel
         if not request.finished:
             request.notifyFinish().addErrback(lambda _lost: answering.cancel())
         return NOT_DONE_YET
@@ -185,6 +189,7 @@ class Api(Resource):
     def _begin(self, request: Any, form: Form, stream: Stream) -> None:
         _set_stream_headers(request, form)
         request.notifyFinish().addBoth(lambda _gone: stream.end())
+        request.interrupt = lambda: stream.end(errors.stopping())
         stream.open(StreamSink(request, stream, self._feed.unread))
 
 

@@ -28,6 +28,7 @@ class ApiSite(LimitedSite):
     """The API of one member."""
 
     protocol = ApiChannel  # type: ignore[assignment]
+    open_channels: set[ApiChannel]  # type: ignore[assignment]
 
     def __init__(self, member: FrontEnd, reactor: Any) -> None:
         self.backend = Backend(member, reactor)

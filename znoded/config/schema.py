@@ -33,6 +33,8 @@ class ClientConfig:
 
     listen: tuple[str, ...] = key(values.list_of(values.endpoint, '["tcp:2181"]'), ("tcp:2181",))
     reads: str = key(values.choice("linearizable", "serializable"), "linearizable")
+    #: Over this time a stop closes the connections of ZooKeeper clients and of the native API.
+    drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
     tls: TlsConfig | None = section(TlsConfig, optional=True)
 
     @property

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NoReturn
 
+from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
 from twisted.internet.interfaces import IReactorCore
 from twisted.logger import Logger
@@ -72,16 +73,30 @@ def exit_in_failure(reactor: IReactorCore, reason: str) -> None:
         reactor.stop()
 
 
-def limit_stop(reactor: IReactorCore) -> Callable[[], None]:
-    """End the process in failure unless the returned function is called within `STOP_LIMIT_S`.
+def limit_stop(reactor: IReactorCore, drain_s: float = 0.0) -> Callable[[], None]:
+    """End the process in failure unless the returned function is called within `drain_s` plus `STOP_LIMIT_S`.
 
     A thread watches, since the reactor itself may wait for the disk. Whatever was acknowledged is in the log already.
     """
-    reason = f"the stop did not finish within {STOP_LIMIT_S:g} s, probably because the disk hangs"
-    timer = threading.Timer(STOP_LIMIT_S, exit_in_failure, (reactor, reason))
+    limit_s = drain_s + STOP_LIMIT_S
+    reason = f"the stop did not finish within {limit_s:g} s, probably because the disk hangs"
+    timer = threading.Timer(limit_s, exit_in_failure, (reactor, reason))
     timer.daemon = True
     timer.start()
     return timer.cancel
+
+
+async def until_next_signal(reactor: Any, waiting: Deferred[Any]) -> None:
+    """During a stop, wait for `waiting`; another SIGTERM or SIGINT cancels it."""
+    if waiting.called:
+        return
+    numbers = (signal.SIGTERM, signal.SIGINT)
+    before = [signal.signal(number, lambda *_: reactor.callFromThread(waiting.cancel)) for number in numbers]
+    try:
+        await waiting
+    finally:
+        for number, handler in zip(numbers, before, strict=True):
+            signal.signal(number, handler)
 
 
 def exit_on_fatal_errors() -> None:

@@ -11,6 +11,8 @@ from typing import Any
 
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogPublisher
 
+from znoded.net.exit import GRACE_S, STOP_LIMIT_S
+
 NOTIFY_TIMEOUT_S = 1.0
 STDERR = 2
 
@@ -40,9 +42,13 @@ class Supervisor:
         self._notify(f"READY=1\nSTATUS={status}")
         self._release_parent(b"0")
 
-    def stopping(self) -> None:
-        """The process ends. If it never started, the parent of a daemon shows why and exits with 1."""
-        self._notify("STOPPING=1")
+    def stopping(self, drain_s: float = 0.0) -> None:
+        """The process ends, after a drain of up to `drain_s`, for which systemd is asked to wait.
+
+        If it never started, the parent of a daemon shows why and exits with 1.
+        """
+        extension = f"\nEXTEND_TIMEOUT_USEC={(drain_s + STOP_LIMIT_S + GRACE_S) * 1e6:.0f}" if drain_s else ""
+        self._notify(f"STOPPING=1{extension}")
         if self._stderr is not None:
             with suppress(OSError):
                 os.write(self._stderr, f"{self._failure}\n".encode(errors="backslashreplace"))

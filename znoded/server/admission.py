@@ -33,6 +33,9 @@ class Admission:
     def __len__(self) -> int:
         return len(self._connections)
 
+    def __contains__(self, connection: ClientConnection) -> bool:
+        return connection in self._connections
+
     def __iter__(self) -> Iterator[ClientConnection]:
         return iter(list(self._connections))
 

@@ -146,7 +146,7 @@ class ClientConnection(Protocol):
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "member", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
-        "writes_answered", "is_logged_in",
+        "writes_answered", "is_logged_in", "_is_draining",
     )  # fmt: skip
     #: Whether it is the member's own, and no limit of those who connect counts for it.
     is_own = False
@@ -195,6 +195,7 @@ class ClientConnection(Protocol):
         self._skip_bytes = 0  # what is left of an oversized frame
         self._skip_xid = 0
         self.is_reading = True
+        self._is_draining = False
         self.stats = RequestStats()
         self.last_op = 0
         self.last_xid = -1
@@ -243,6 +244,23 @@ class ClientConnection(Protocol):
             self.out_bytes = 0
         self._sender.finish()
         self.member.admission.linger(self, self.member.monotonic_ms())
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether its socket is closed."""
+        return self not in self.member.admission
+
+    def close_when_answered(self) -> None:
+        """For a drain: receive nothing more, and close if all whole requests that were received are answered."""
+        if self.state is ENDED:
+            return
+        if self.state is OPEN and (self.pending or self.waits_at_gate or not self.is_reading):
+            self._is_draining = True
+            self._receive(False)
+            return
+        self._is_draining = False
+        self._receive(True)  # TLS closes only after it has read the client's goodbye
+        self.finish()
 
     def abort(self) -> None:
         """Close at once and without a word."""
@@ -362,7 +380,7 @@ class ClientConnection(Protocol):
 
     def _receive(self, on: bool) -> None:
         transport: Any = self.transport
-        if on:
+        if on and not self._is_draining:
             transport.resumeProducing()
         else:
             transport.pauseProducing()

@@ -6,9 +6,10 @@ the leader whom it heard. A standalone one needs none of that.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
-from twisted.internet.defer import Deferred, ensureDeferred, inlineCallbacks
+from twisted.internet.defer import Deferred, ensureDeferred, inlineCallbacks, succeed
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
@@ -21,6 +22,7 @@ from znoded.server.auditor import Auditor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.delivery import Delivery
+from znoded.server.drain import Drain, Drainable
 from znoded.server.handshake import Handshake
 from znoded.server.housekeeping import Housekeeping
 from znoded.server.leader_monitor import LeaderMonitor
@@ -35,6 +37,9 @@ from znoded.server.sessions import LiveSession
 from znoded.tree.tables import ReadTable
 
 log = Logger()
+
+#: The answer to a readiness probe while `is_draining`.
+DRAINING = "the process is draining its connections before it stops"
 
 
 class FrontEnd(MemberState):
@@ -113,6 +118,18 @@ class FrontEnd(MemberState):
                 live = self.sessions.add(session.id, session.timeout_ms, now_ms, session.attach)
             live.attach = session.attach
         self.sessions.grant_all(now_ms)
+
+    def drain(self, api_connections: Iterable[Drainable] = ()) -> Deferred[None]:
+        """Before `stop`: accept no connections, and close the open ones evenly over `client.drain_ms`.
+
+        Fires when none is left or the time is over, and at once if it is cancelled. It never fails.
+        """
+        if not self.serving or not self.config.client.drain_ms:
+            return succeed(None)
+        self.is_draining = True
+        self.listeners.close()
+        clients = [connection for connection in self.admission if not connection.is_own]
+        return Drain(self._reactor, [*clients, *api_connections], self.config.client.drain_ms).done
 
     @inlineCallbacks
     def stop(self) -> Any:

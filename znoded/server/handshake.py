@@ -91,7 +91,7 @@ class Handshake:
     def _connect(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool = False) -> None:
         """`is_confirmed`: all that was committed when the request came is applied here."""
         member = self._member
-        if member.turns_clients_away and not (member.is_read_only and request.read_only):
+        if member.is_draining or (member.turns_clients_away and not (member.is_read_only and request.read_only)):
             connection.abort()
             return
         is_behind = request.last_zxid_seen > member.zxid

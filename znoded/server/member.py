@@ -15,7 +15,7 @@ from znoded.net.wall_clock import wall_ms
 from znoded.server.backups import Backups
 from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.server.figures import Figures
-from znoded.server.front_end import FrontEnd
+from znoded.server.front_end import DRAINING, FrontEnd
 from znoded.server.member_state import tree_options
 from znoded.server.membership import (
     CellRoster,
@@ -62,6 +62,8 @@ class Member(FrontEnd):
 
     def look_at_readiness(self) -> Deferred[str]:
         """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
+        if self.is_draining:
+            return succeed(DRAINING)
         if self.serving and self.lacks_link:
             return succeed("the cell does not follow ZooKeeper just now; znoded migrate status says why")
         if self.replica.standalone:

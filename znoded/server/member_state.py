@@ -78,6 +78,8 @@ class MemberState:
         self.backend = backend
         self.tree.history.read_stored = backend.read_stored
         self.serving = False
+        #: The process is about to stop: it serves the connections that it has, opens no others, and is not ready.
+        self.is_draining = False
         #: No leader was reached for too long.
         self.is_cut_off = False
         #: Where reads wait that another member could know better; None where there is no other member.

@@ -1,0 +1,66 @@
+"""The gradual drain before a stop: connections are closed at an even rate, so their clients do not all move at once."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable
+from typing import Any, Protocol
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+STEP_S = 0.02
+
+log = Logger()
+
+
+class Drainable(Protocol):
+    """A connection of a ZooKeeper client or of the native API."""
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether its socket is closed."""
+
+    def close_when_answered(self) -> None:
+        """Take no new requests, and close if none is outstanding. Called at each step until it is closed."""
+
+
+class Drain:
+    """`done` fires when no connection is left or the time is over. Cancel it to make it fire at once."""
+
+    def __init__(self, reactor: Any, connections: Iterable[Drainable], duration_ms: int) -> None:
+        self._reactor = reactor
+        self._waiting = deque(connections)
+        self._closing: list[Drainable] = []
+        self._started_count = 0
+        self._began_s = reactor.seconds()
+        self._duration_s = duration_ms / 1000
+        self._per_second = len(self._waiting) / self._duration_s
+        self.done: Deferred[None] = Deferred(lambda _done: self._end("was cut short"))
+        text = "draining {count} client connections within {ms} ms (client.drain_ms); a second signal ends the drain"
+        log.info(text, count=len(self._waiting), ms=duration_ms)
+        self._timer = reactor.callLater(0, self._step)
+
+    def _step(self) -> None:
+        self._timer = self._reactor.callLater(STEP_S, self._step)
+        elapsed_s = self._reactor.seconds() - self._began_s
+        due_count = math.floor(elapsed_s * self._per_second) + 1
+        waiting = self._waiting
+        while waiting and (waiting[0].is_closed or self._started_count < due_count):
+            connection = waiting.popleft()
+            if not connection.is_closed:  # one that left by itself takes no turn, so the drain ends earlier
+                self._started_count += 1
+                self._closing.append(connection)
+        self._closing = [connection for connection in self._closing if not connection.is_closed]
+        if not (waiting or self._closing) or elapsed_s >= self._duration_s:
+            self._end("is over")
+            return
+        for connection in self._closing:
+            connection.close_when_answered()
+
+    def _end(self, how: str) -> None:
+        self._timer.cancel()
+        left = sum(not connection.is_closed for connection in (*self._waiting, *self._closing))
+        log.info("the drain {how}; {count} client connections are left", how=how, count=left)
+        self.done.callback(None)
