@@ -78,6 +78,7 @@ class Server:
     outstanding: int = 0
     node_count: int = 8
     has_leader: bool = True
+    is_proxy: bool = False
     proposal_sizes: tuple[int, int, int] | None = None
     last_checkpoint: tuple[int, int] | None = None
     directories: tuple[str, str] = ("/data/state", "/data/log")

@@ -1,7 +1,7 @@
 """Who may export the data or change the cluster over HTTP: the superuser, or whoever can read the operator token.
 
 The token is a file in the data directory that only its owner reads. It is read for each request, so that replacing the
-file revokes the old token at once.
+file revokes the old token at once. A proxy has no data directory and so no token.
 """
 
 from __future__ import annotations
@@ -51,9 +51,10 @@ def password_credentials(authorization: bytes) -> bytes:
 
 
 class OperatorAccess:
-    """Checks the credentials of an operator at one member."""
+    """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
-    def __init__(self, data_dir: str, auth: AuthConfig) -> None:
+    def __init__(self, data_dir: str | None, auth: AuthConfig) -> None:
+        self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
         self._complaints = Complaints(lambda: int(time.monotonic() * 1000))
@@ -65,6 +66,7 @@ class OperatorAccess:
 
     def create_token(self) -> None:
         """Make the token file unless there is one. A failure, as on a full disk, is only logged."""
+        assert self._data_dir is not None
         path = os.path.join(self._data_dir, TOKEN_FILE)
         if self._token():
             with suppress(OSError):  # it may be a read-only secret that was mounted there
@@ -118,6 +120,6 @@ class OperatorAccess:
 
     def _token(self) -> bytes:
         try:
-            return read_token(self._data_dir)
+            return b"" if self._data_dir is None else read_token(self._data_dir)
         except OSError:
             return b""

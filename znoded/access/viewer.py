@@ -49,17 +49,18 @@ class Viewer:
         except KerberosFailure as failure:
             raise auth.AuthFailed(str(failure)) from None
         if authorization is not None and not identities:
-            identities = cls._proven(authorization, config)
+            identities = cls._proven(authorization, config, operators.has_token)
         identities += operators.certificate_identities(request)
         if not logins.has_required(identities, config):
             raise auth.AuthFailed(logins.what_is_required(config))
         return cls((SUPER,) if config.skip_acl else identities)
 
     @staticmethod
-    def _proven(authorization: bytes, config: AuthConfig) -> Identities:
+    def _proven(authorization: bytes, config: AuthConfig, has_token: bool) -> Identities:
         scheme, _, value = authorization.strip().partition(b" ")
         if scheme.lower() == b"bearer":
-            raise auth.AuthFailed("this is not the operator token of this member")
+            no_token = "a proxy has no operator token; sign in as the superuser"
+            raise auth.AuthFailed("this is not the operator token of this member" if has_token else no_token)
         if scheme.lower() == b"basic":
             try:
                 value = base64.b64decode(value.strip(), validate=True)

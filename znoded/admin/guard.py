@@ -12,6 +12,7 @@ from twisted.web.resource import Resource, getChildForRequest
 from znoded.access.operator import TOKEN_FILE, OperatorAccess
 
 HOW = f"give the superuser (--auth digest:super:PASSWORD) or this member's {TOKEN_FILE} (--data-dir DIRECTORY)"
+HOW_AT_PROXY = "give the superuser (--auth digest:super:PASSWORD); a proxy has no operator token"
 
 
 def refusal(request: Request, access: OperatorAccess) -> bytes | None:
@@ -27,7 +28,7 @@ def refusal(request: Request, access: OperatorAccess) -> bytes | None:
         access.log_refusal(request, "the credentials are neither a superuser's nor the operator token")
     request.setHeader(b"content-type", b"application/json")
     why = "credentials are required" if authorization is None else "the credentials are wrong"
-    return json.dumps({"error": f"{why}: {HOW}"}).encode() + b"\n"
+    return json.dumps({"error": f"{why}: {HOW if access.has_token else HOW_AT_PROXY}"}).encode() + b"\n"
 
 
 class OperatorOnly(Resource):

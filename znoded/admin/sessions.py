@@ -72,7 +72,8 @@ class Sessions(JsonRoutes):
             size_bytes += sum(map(len, page[-1]["ephemerals"]))
             if size_bytes >= PAGE_BYTES:
                 break
-        return {"member": member.config.member, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
+        number = None if member.words.server.is_proxy else member.config.member
+        return {"member": number, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
 
     def _shown(self, session: Session, viewer: Viewer, paths_most: int) -> Answer:
         """A path is shown to whoever could find it by listing from the root."""

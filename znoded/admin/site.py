@@ -64,6 +64,14 @@ class AdminSite(OperatorSite):
         return found
 
 
+def add_status_pages(root: Pages, words: Words, metrics: Collector, readiness: LookAtReadiness) -> None:
+    """Health, metrics and commands, which members and proxies both have."""
+    root.putChild(b"healthz", Health())  # type: ignore[no-untyped-call]
+    root.putChild(b"readyz", Readiness(readiness))
+    root.putChild(b"metrics", Metrics(metrics))
+    root.putChild(b"commands", Commands(words))
+
+
 def admin_pages(
     words: Words,
     metrics: Collector,
@@ -74,10 +82,7 @@ def admin_pages(
 ) -> Pages:
     """Every page of a member's admin listener. `members` is None for a member that stands alone."""
     root = Pages()  # type: ignore[no-untyped-call]
-    root.putChild(b"healthz", Health())  # type: ignore[no-untyped-call]
-    root.putChild(b"readyz", Readiness(readiness))
-    root.putChild(b"metrics", Metrics(metrics))
-    root.putChild(b"commands", Commands(words))
+    add_status_pages(root, words, metrics, readiness)
     root.putChild(b"backup", Backup(back_up, archive))
     if members is not None:
         root.putChild(b"members", members)

@@ -6,37 +6,26 @@ from znoded import __version__
 from znoded.access.viewer import Viewer
 from znoded.api.items import Fields
 from znoded.net.histogram import BOUNDS_S
-from znoded.server.member import Member
-from znoded.server.membership import told_members
+from znoded.server.front_end import FrontEnd
 from znoded.tree.acl import SUPER
 from znoded.tree.keyspace import NO_LIMIT
 
 
-def cluster_view(member: Member, viewer: Viewer) -> Fields:
+def cluster_view(member: FrontEnd, viewer: Viewer) -> Fields:
     """Members, sizes, and the counts of the latency histograms, from which the page computes rates and percentiles."""
-    config, server = member.config, member.words.server
+    server, tree = member.words.server, member.tree
     view: Fields = {
         "version": __version__,
-        "member": config.member,
-        "standalone": not config.cell.members,
+        **server.overview(),
         "serving": member.serving,
         "superuser": SUPER in viewer.identities,
     }
     if not member.serving:
         return view
-    replica, tree = member.replica, member.tree
-    histograms = {
-        "reads": member.stats.reads,
-        "writes": member.stats.writes,
-        "commits": replica.timings.commits,
-        "fsyncs": replica.timings.syncs,
-    }
     return view | {
-        "cluster": told_members(config.member, replica) if config.cell.members else {},
         "has_leader": server.has_leader,
         "mode": server.mode,
-        "fault": replica.stall or replica.disk_fault,
-        "writable": replica.writable,
+        "writable": member.backend.writable,
         "client_port": server.client_port,
         "uptime_ms": server.uptime_ms,
         "revision": str(tree.zxid),
@@ -46,7 +35,6 @@ def cluster_view(member: Member, viewer: Viewer) -> Fields:
         "sessions": len(member.sessions),
         "connections": len(member.admission),
         "watches": member.watches.data_count + member.watches.children_count,
-        "leader_changes": replica.timings.leader_changes,
         "bounds_s": BOUNDS_S[:-1],
-        "histograms": {name: histogram.counts for name, histogram in histograms.items()},
+        "histograms": {name: histogram.counts for name, histogram in server.histograms().items()},
     }

@@ -26,7 +26,7 @@ from znoded.api.page_locks import LockViews
 from znoded.api.page_tree import Query, TreeViews
 from znoded.api.tenants import tenants_view
 from znoded.net.wall_clock import wall_ms
-from znoded.server.member import Member
+from znoded.server.front_end import FrontEnd
 
 log = Logger()
 
@@ -40,7 +40,7 @@ class PageRoutes(Resource):
 
     isLeaf = True
 
-    def __init__(self, member: Member, reactor: Any, operators: OperatorAccess) -> None:
+    def __init__(self, member: FrontEnd, reactor: Any, operators: OperatorAccess) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self._member = member
         self._reactor = reactor

@@ -14,8 +14,8 @@ from znoded.feature_level import Level
 from znoded.net.wall_clock import wall_ms
 from znoded.server.backups import Backups
 from znoded.server.expiry_log import ADDRESSES, addresses_in
-from znoded.server.figures import Figures
 from znoded.server.front_end import DRAINING, FrontEnd
+from znoded.server.member_figures import MemberFigures
 from znoded.server.member_state import tree_options
 from znoded.server.membership import (
     CellRoster,
@@ -52,7 +52,7 @@ class Member(FrontEnd):
         self.replica = make_replica(config, reactor, self, self._fatal)
         super().__init__(config, reactor, self.replica)
         self.tree.pulse = self.tree.history.pulse = self.watches.pulse = self.replica.keep_alive
-        self.figures = Figures(self, self.replica)
+        self.figures = MemberFigures(self, self.replica)
         self.words = Words(self.figures, config.words.allow)
         self.backups = Backups(reactor, self.replica, self.tree)
         self._readiness = Readiness(reactor, self.replica.confirm_reads, self._missing)

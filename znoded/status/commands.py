@@ -73,7 +73,7 @@ def _configuration(words: Words) -> Answer:
 
 def _initial_configuration(words: Words) -> Answer:
     """The settings in effect and not the file, which may hold passwords. In an ensemble ZooKeeper answers null."""
-    is_standalone = words.server.ensemble() is None
+    is_standalone = words.server.ensemble() is None and not words.server.is_proxy
     return {"initial_configuration": _text(words.render(b"conf")) if is_standalone else None}
 
 
@@ -206,11 +206,11 @@ def _text(data: bytes) -> str:
 
 def _leader(words: Words) -> Answer:
     ensemble = words.server.ensemble()
-    if ensemble is None:
+    if ensemble is None and not words.server.is_proxy:
         return {"error": "server is not initialized"}  # what a standalone ZooKeeper says
-    leader = ensemble.leader
+    leader, own = (ensemble.leader, ensemble.own) if ensemble else (None, None)
     return {
-        "is_leader": leader is not None and leader == ensemble.own,
+        "is_leader": leader is not None and leader == own,
         "leader_id": leader.number if leader else -1,
         "leader_ip": leader.host.strip("[]") if leader else "",
     }

@@ -6,6 +6,7 @@ from znoded.status.process import version_text
 from znoded.status.server_view import READ_ONLY, ServerView
 
 NOT_SERVING = "This ZooKeeper instance is not currently serving requests"
+NO_SERVER_ID = -1
 
 Values = dict[str, int | str]
 
@@ -35,6 +36,8 @@ def server_summary(server: ServerView) -> Values:
     }
     if server.proposal_sizes is not None:
         values["Proposal sizes last/min/max"] = "{}/{}/{}".format(*server.proposal_sizes)
+    if server.is_proxy:
+        values["Proxy"] = "true"  # not its name: scripts search this text for "leader"
     return values
 
 
@@ -55,8 +58,10 @@ def configuration(server: ServerView) -> Values:
         "minSessionTimeout": config.session_timeout_min_ms,
         "maxSessionTimeout": config.session_timeout_max_ms,
         "clientPortListenBacklog": -1,
-        "serverId": config.member,
+        "serverId": NO_SERVER_ID if server.is_proxy else config.member,
     }
+    if server.is_proxy:
+        values["peerType"] = 1
     ensemble = server.ensemble()
     if ensemble is not None and ensemble.own is not None:
         # ZooKeeper's two limits both stand for how long a member may hear nothing of its leader.

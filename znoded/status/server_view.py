@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Sized
 from typing import Any, Protocol
 
 from znoded.config import Config
+from znoded.net.histogram import Histogram
 from znoded.status.ensemble import Ensemble
 from znoded.status.figures import Figure
 from znoded.status.stats import RequestStats
@@ -88,7 +89,11 @@ class ServerView(Protocol):
 
     @property
     def mode(self) -> str:
-        """`standalone`, `leader`, `follower`, `observer` or `read-only`."""
+        """`standalone`, `leader`, `follower`, `observer` or `read-only`. A proxy says `observer`."""
+
+    @property
+    def is_proxy(self) -> bool:
+        """Whether it is a proxy, which has no data directory, no member number and no ensemble."""
 
     @property
     def zxid(self) -> int:
@@ -148,7 +153,13 @@ class ServerView(Protocol):
         """Everything that it measures; to be asked only while it is `serving`."""
 
     def ensemble(self) -> Ensemble | None:
-        """None for a standalone server; to be asked only while it is `serving`."""
+        """None for a standalone server or a proxy; to be asked only while it is `serving`."""
+
+    def overview(self) -> dict[str, object]:
+        """What the web page shows of its back end."""
+
+    def histograms(self) -> dict[str, Histogram]:
+        """Those that the web page draws; to be asked only while it is `serving`."""
 
     def reset_connection_stats(self) -> None:
         """Zero the packet counts and latencies of every connection."""

@@ -32,10 +32,17 @@ class Measured(NamedTuple):
 
 def measured_at(timings: Timings, stats: ServerStats, config: Config) -> list[Measured]:
     """The operations of a member that are logged when they are slow."""
-    request_ms = config.logging.slow_request_ms
     return [
         Measured("fsync", timings.syncs, config.logging.slow_fsync_ms, "check the disk, or use another for log.dir"),
         Measured("checkpoint", timings.checkpoints, SLOW_CHECKPOINT_MS, "check the disk of the data directory"),
+        *measured_requests(stats, config),
+    ]
+
+
+def measured_requests(stats: ServerStats, config: Config) -> list[Measured]:
+    """Those of any front end, which is all that a proxy has."""
+    request_ms = config.logging.slow_request_ms
+    return [
         Measured("read", stats.reads, request_ms, "check for elections, network delay and CPU starvation"),
         Measured("write", stats.writes, request_ms, "check for slow fsyncs, elections and CPU starvation"),
     ]
