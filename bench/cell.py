@@ -8,10 +8,11 @@ from pathlib import Path
 
 from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError, four_letter_word
 from bench.znoded import Znoded
-from bench.zookeeper import ZooKeeper
+from bench.zookeeper import HEAP_MB, ZooKeeper
 
 MEMBERS = 3
 LEADS = b"Mode: leader"
+FOLLOWS = b"Mode: follower"
 
 
 class Cell:
@@ -34,6 +35,13 @@ class Cell:
             if time.monotonic() > deadline:
                 raise ServerError(f"no member of {self.name}'s cell leads after {START_TIMEOUT_S} s")
             time.sleep(POLL_INTERVAL_S)
+
+    def follower_port(self) -> int:
+        """Where clients reach a member that follows now."""
+        for port in self.ports:
+            if FOLLOWS in four_letter_word(port, b"srvr"):
+                return port
+        raise ServerError(f"no member of {self.name}'s cell is a follower")
 
     def stop(self) -> None:
         """End all of them in an orderly way."""
@@ -63,8 +71,10 @@ class ZnodedMember(Znoded):
 class ZooKeeperMember(ZooKeeper):
     """One of an ensemble. `servers` are the lines that name all of them."""
 
-    def __init__(self, jars: Path, directory: Path, number: int, client_port: int, servers: str) -> None:
-        super().__init__(jars, directory, client_port)
+    def __init__(
+        self, jars: Path, directory: Path, number: int, client_port: int, servers: str, heap_mb: int = HEAP_MB
+    ) -> None:
+        super().__init__(jars, directory, client_port, heap_mb)
         self._number = number
         self._servers = servers
 
@@ -84,13 +94,13 @@ def znoded_cell(directory: Path, ports: Iterator[int]) -> Cell:
     )
 
 
-def zookeeper_cell(jars: Path, directory: Path, ports: Iterator[int]) -> Cell:
+def zookeeper_cell(jars: Path, directory: Path, ports: Iterator[int], heap_mb: int = HEAP_MB) -> Cell:
     """An ensemble that takes three ports for each member, below this directory."""
     client_ports = [next(ports) for _ in range(MEMBERS)]
     servers = "".join(f"server.{number}={LOOPBACK}:{next(ports)}:{next(ports)}\n" for number in range(1, MEMBERS + 1))
     return Cell(
         [
-            ZooKeeperMember(jars, directory / str(number), number, port, servers)
+            ZooKeeperMember(jars, directory / str(number), number, port, servers, heap_mb)
             for number, port in enumerate(client_ports, 1)
         ]
     )

@@ -1,4 +1,4 @@
-"""Builds the load driver and the null server with `cc`, and runs them."""
+"""Builds the load drivers and the null server with `cc`, and runs them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def build(name: str) -> Path:
         raise DriverError("no `cc` on the PATH: install a C compiler (Debian: gcc and libc6-dev)")
     CACHE.mkdir(parents=True, exist_ok=True)
     unfinished = program.with_suffix(".new")
-    made = subprocess.run([compiler, *FLAGS, "-o", unfinished, source], capture_output=True, text=True)
+    made = subprocess.run([compiler, *FLAGS, "-o", unfinished, source, "-lm"], capture_output=True, text=True)
     if made.returncode != 0:
         raise DriverError(f"{source} does not compile:\n{made.stderr}")
     unfinished.replace(program)  # a compiler that was interrupted leaves an empty file
@@ -46,10 +46,19 @@ def build(name: str) -> Path:
 
 def load(ports: Ports, mode: str, **options: float | str) -> Result:
     """Run the driver in a mode against loopback ports, with its options by name (`warm_up=0` is `--warm-up 0`)."""
-    run = subprocess.run(_command(ports, mode, options), capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    return _run(f"load {mode} {options}", _command("load", ports, options, mode))
+
+
+def steady(ports: Ports, **options: float | str) -> Result:
+    """Run the open-loop driver in the same way. `load(ports, "fill")` must have made its znodes."""
+    return _run(f"steady {options}", _command("steady", ports, options))
+
+
+def _run(name: str, command: list[str]) -> Result:
+    run = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
     if run.returncode != 0:
-        raise DriverError(f"load {mode} {options}: {run.stderr.strip() or run.returncode}")
-    result: Result = json.loads(run.stdout)
+        raise DriverError(f"{name}: {run.stderr.strip() or run.returncode}")
+    result: Result = json.loads(run.stdout.splitlines()[-1])
     return result
 
 
@@ -58,7 +67,7 @@ class BackgroundLoad:
 
     def __init__(self, ports: Ports, mode: str, **options: float | str) -> None:
         self._process = subprocess.Popen(
-            _command(ports, mode, options),
+            _command("load", ports, options, mode),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -114,7 +123,7 @@ class NullServer:
         self._process.communicate()
 
 
-def _command(ports: Ports, mode: str, options: dict[str, float | str]) -> list[str]:
+def _command(program: str, ports: Ports, options: dict[str, float | str], *mode: str) -> list[str]:
     pairs = (pair for name, value in options.items() for pair in (f"--{name.replace('_', '-')}", str(value)))
     addresses = ",".join(f"{LOOPBACK}:{port}" for port in ([ports] if isinstance(ports, int) else ports))
-    return [str(build("load")), addresses, mode, *pairs]
+    return [str(build(program)), addresses, *mode, *pairs]

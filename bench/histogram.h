@@ -4,6 +4,7 @@
 #define ZNODED_BENCH_HISTOGRAM_H
 
 #include <stdint.h>
+#include <stdio.h>
 
 enum { PRECISION_BITS = 7, BUCKETS = (64 - PRECISION_BITS + 1) << PRECISION_BITS };
 
@@ -42,6 +43,14 @@ static inline uint64_t histogram_quantile_ns(const struct histogram *h, double q
         return middle < h->max_ns ? middle : h->max_ns;
     }
     return h->max_ns;
+}
+
+static inline double ms(uint64_t ns) { return (double)ns / 1e6; }
+
+/* Three members of a JSON object, each after a comma. */
+static inline void print_quantiles(const char *prefix, const struct histogram *h) {
+    printf(", \"%sp50_ms\": %.3f, \"%sp99_ms\": %.3f, \"%smax_ms\": %.3f", prefix, ms(histogram_quantile_ns(h, 0.5)), prefix,
+           ms(histogram_quantile_ns(h, 0.99)), prefix, ms(h->max_ns));
 }
 
 #endif

@@ -23,17 +23,16 @@
  * `driver_cpu_share` is the CPU time of the busiest thread over the measured time. Well below 1 means that this program waited for the
  * server and not the other way round. The null server beside this file shows the same from the other side: the driver's own ceiling. */
 #define _GNU_SOURCE
+#include "command_line.h"
 #include "histogram.h"
-#include "wire.h"
+#include "requests.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <sys/epoll.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -41,14 +40,6 @@ enum {
     EVENTS = 512,
     TICK_MS = 100,
     SILENCE_LIMIT_S = 60,
-    SPARE_FILES = 200, /* beside the connections */
-    SESSIONS_OPENING = 40, /* below the 50 pending connections that ZooKeeper's listener holds */
-    KEYS_PER_DIRECTORY = 1000,
-    MOST_KEYS = 10000000,
-    ERROR_NODE_EXISTS = -110,
-    PERMISSION_ALL = 31,
-    PASSWORD_BYTES = 16,
-    SERVERS_MOST = 16,
     PATH_AT = 16, /* in a request frame: behind its length, xid, op and the path's length */
 };
 
@@ -56,8 +47,7 @@ enum mode { FILL, GET, SET, MIXED, CREATE, FANOUT, SESSIONS, HOLD, MODES };
 static const char *const MODE_NAMES[MODES] = {"fill", "get", "set", "mixed", "create", "fanout", "sessions", "hold"};
 
 static struct {
-    struct sockaddr_in servers[SERVERS_MOST];
-    int server_count;
+    struct servers servers;
     enum mode mode;
     double connections, depth, size, keys, seconds, warm_up, threads, reads, session_timeout_ms, serializable;
     const char *prefix;
@@ -108,49 +98,9 @@ static pthread_barrier_t all_workers;
 
 /* ---- Request frames ---- */
 
-static void begin_frame(struct buffer *b, int32_t op, const char *path) {
-    put_int(b, 0);
-    put_int(b, 0);
-    put_int(b, op);
-    put_text(b, path);
-}
-
-static void end_frame(struct buffer *b) { store_int(b->bytes, (int32_t)(b->end - 4)); }
-
-static void make_get(struct buffer *b, const char *path, bool watch) {
-    begin_frame(b, OP_GET_DATA, path);
-    put_boolean(b, watch);
-    end_frame(b);
-}
-
-static void make_set(struct buffer *b, const char *path, const char *value) {
-    begin_frame(b, OP_SET_DATA, path);
-    put_text(b, value);
-    put_int(b, -1); /* any version */
-    end_frame(b);
-}
-
-static void make_create(struct buffer *b, const char *path, const char *value) {
-    begin_frame(b, OP_CREATE, path);
-    put_text(b, value);
-    put_int(b, 1); /* ACL entries */
-    put_int(b, PERMISSION_ALL);
-    put_text(b, "world");
-    put_text(b, "anyone");
-    put_int(b, 0); /* persistent */
-    end_frame(b);
-}
-
-static void make_delete(struct buffer *b, const char *path) {
-    begin_frame(b, OP_DELETE, path);
-    put_int(b, -1); /* any version */
-    end_frame(b);
-}
-
 static void make_frames(void) {
     char directory[256], key[300], parent[256], node[300];
     prefix_bytes = strlen(options.prefix);
-    if (options.prefix[0] != '/' || prefix_bytes > 200) die("load: --prefix has to be a path of at most 200 bytes");
     snprintf(directory, sizeof directory, "%s/d0000", options.prefix);
     snprintf(key, sizeof key, "%s/k0000000", directory);
     snprintf(parent, sizeof parent, "%s/c0000000-00000", options.prefix);
@@ -159,12 +109,12 @@ static void make_frames(void) {
     memset(value, 'x', (size_t)options.size);
     make_get(&frames.get, key, false);
     make_get(&frames.watch, key, true);
-    make_set(&frames.set, key, value);
-    make_create(&frames.create_key, key, value);
-    make_create(&frames.create_prefix, options.prefix, "");
-    make_create(&frames.create_directory, directory, "");
-    make_create(&frames.create_parent, parent, "");
-    make_create(&frames.create_new, node, value);
+    make_set(&frames.set, key, value, ANY_VERSION);
+    make_create(&frames.create_key, key, value, PERSISTENT);
+    make_create(&frames.create_prefix, options.prefix, "", PERSISTENT);
+    make_create(&frames.create_directory, directory, "", PERSISTENT);
+    make_create(&frames.create_parent, parent, "", PERSISTENT);
+    make_create(&frames.create_new, node, value, PERSISTENT);
     make_delete(&frames.delete_new, node);
     make_delete(&frames.delete_parent, parent);
     free(value);
@@ -197,12 +147,6 @@ static uint8_t *append_in_parent(struct connection *c, const struct buffer *fram
 
 static void append_numbered(struct connection *c, const struct buffer *frame, uint32_t number) {
     store_digits(append_in_parent(c, frame) + 17, 7, number);
-}
-
-static void append_header(struct connection *c, int32_t xid, int32_t op) {
-    put_int(&c->out, 8);
-    put_int(&c->out, xid);
-    put_int(&c->out, op);
 }
 
 /* ---- One connection ---- */
@@ -240,15 +184,9 @@ static void start_session(struct worker *w, struct connection *c) {
     if (c->fd < 0) die_errno("load: socket");
     setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     c->sent_ns[0] = now_ns();
-    struct sockaddr_in *server = &options.servers[c->number % options.server_count];
+    struct sockaddr_in *server = &options.servers.addresses[c->number % options.servers.count];
     if (connect(c->fd, (struct sockaddr *)server, sizeof *server) && errno != EINPROGRESS) die_errno("load: connect");
-    put_int(&c->out, 4 + 8 + 4 + 8 + 4 + PASSWORD_BYTES + 1);
-    put_int(&c->out, 0);  /* protocol version */
-    put_long(&c->out, 0); /* last zxid seen */
-    put_int(&c->out, (int32_t)options.session_timeout_ms);
-    put_long(&c->out, 0); /* a new session */
-    put_bytes(&c->out, no_password, PASSWORD_BYTES);
-    put_boolean(&c->out, false); /* read-only is not good enough */
+    put_connect(&c->out, 0, (int32_t)options.session_timeout_ms, 0, no_password);
     w->opening++;
     flush(w, c);
 }
@@ -262,20 +200,11 @@ static void on_open(struct worker *w, struct connection *c, uint64_t now) {
     record(w, c->sent_ns[0], now);
 }
 
-static void ask_for_serializable_reads(struct connection *c) {
-    size_t start = c->out.end - c->out.start;
-    append_header(c, AUTH_XID, OP_AUTH);
-    put_int(&c->out, 0); /* type, unused */
-    put_text(&c->out, "reads");
-    put_text(&c->out, "serializable");
-    store_int(c->out.bytes + c->out.start + start, (int32_t)(c->out.end - c->out.start - start - 4));
-}
-
 static void on_session(struct worker *w, struct connection *c, const uint8_t *payload, size_t payload_bytes, uint64_t now) {
     if (payload_bytes < CONNECT_REPLY_BYTES - 1 || load_int(payload + 4) <= 0) die("load: the server refused a session");
     c->has_session = true;
     c->pinged_ns = now;
-    if (options.serializable) ask_for_serializable_reads(c);
+    if (options.serializable) put_serializable_reads(&c->out);
     else on_open(w, c, now);
 }
 
@@ -423,7 +352,7 @@ static bool close_session(struct worker *w, struct connection *c) {
     (void)w;
     if (!once(c)) return false;
     c->closing = true;
-    append_header(c, ++c->xid, OP_CLOSE_SESSION);
+    put_header(&c->out, ++c->xid, OP_CLOSE_SESSION);
     return true;
 }
 
@@ -578,7 +507,7 @@ static void ping_when_due(struct worker *w) {
         struct connection *c = &w->connections[i];
         if (now - c->pinged_ns < interval_ns) continue;
         c->pinged_ns = now;
-        append_header(c, PING_XID, OP_PING);
+        put_header(&c->out, PING_XID, OP_PING);
         flush(w, c);
     }
 }
@@ -635,13 +564,6 @@ static struct worker *make_worker(int index) {
     return w;
 }
 
-static double ms(uint64_t ns) { return (double)ns / 1e6; }
-
-static void print_quantiles(const char *prefix, const struct histogram *h) {
-    printf(", \"%sp50_ms\": %.3f, \"%sp99_ms\": %.3f, \"%smax_ms\": %.3f", prefix, ms(histogram_quantile_ns(h, 0.5)), prefix,
-           ms(histogram_quantile_ns(h, 0.99)), prefix, ms(h->max_ns));
-}
-
 /* Prints the line of the result. Returns the exit status. */
 static int report(struct worker **workers) {
     struct worker *first = workers[0];
@@ -679,35 +601,8 @@ _Noreturn static void usage(const char *why) {
     exit(2);
 }
 
-/* Room for all connections, and made now: the kernel lets the threads of a process wait for some 10 ms each time its table
-   of descriptors grows, which would be taken for the server's time. */
-static void make_room_for_files(void) {
-    struct rlimit files;
-    getrlimit(RLIMIT_NOFILE, &files);
-    files.rlim_cur = files.rlim_max;
-    setrlimit(RLIMIT_NOFILE, &files);
-    int last = fcntl(STDOUT_FILENO, F_DUPFD, (int)options.connections + SPARE_FILES);
-    if (last < 0) usage("more connections than the limit of open files (ulimit -Hn) allows");
-    close(last);
-}
-
-static void parse_addresses(const char *text) {
-    char host[64];
-    int port, length;
-    for (int i = 0;; i++) {
-        if (i == SERVERS_MOST) usage("too many addresses");
-        if (sscanf(text, "%63[0-9.]:%d%n", host, &port, &length) != 2) usage("an address has to be IPV4:PORT");
-        options.servers[i] = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
-        if (inet_pton(AF_INET, host, &options.servers[i].sin_addr) != 1) usage("an address has to be IPV4:PORT");
-        options.server_count = i + 1;
-        text += length;
-        if (!*text) return;
-        if (*text++ != ',') usage("a comma belongs between two addresses");
-    }
-}
-
 static void parse_options(int argc, char **argv) {
-    const struct { const char *name; double *value, least, most; } numbers[] = {
+    const struct number numbers[] = {
         {"--connections", &options.connections, 1, 99999},  {"--depth", &options.depth, 1, 100000},
         {"--size", &options.size, 0, SCRATCH_BYTES / 2},     {"--keys", &options.keys, 1, MOST_KEYS},
         {"--seconds", &options.seconds, 0.1, 86400},         {"--warm-up", &options.warm_up, 0, 86400},
@@ -716,20 +611,10 @@ static void parse_options(int argc, char **argv) {
         {"--serializable", &options.serializable, 0, 1},
     };
     if (argc < 3 || argc % 2 == 0) usage("an address, a mode and pairs of option and value");
-    parse_addresses(argv[1]);
+    parse_addresses(argv[1], &options.servers);
     for (options.mode = 0; options.mode < MODES && strcmp(argv[2], MODE_NAMES[options.mode]); options.mode++) {}
     if (options.mode == MODES) usage("an unknown mode");
-    for (int i = 3; i < argc; i += 2) {
-        size_t k = 0, count = sizeof numbers / sizeof *numbers;
-        if (!strcmp(argv[i], "--prefix")) {
-            options.prefix = argv[i + 1];
-            continue;
-        }
-        while (k < count && strcmp(argv[i], numbers[k].name)) k++;
-        if (k == count) usage("an unknown option");
-        *numbers[k].value = atof(argv[i + 1]);
-        if (*numbers[k].value < numbers[k].least || *numbers[k].value > numbers[k].most) usage("a value out of range");
-    }
+    parse_pairs(argc - 3, argv + 3, numbers, sizeof numbers / sizeof *numbers, &options.prefix);
     if (options.threads > options.connections) usage("more threads than connections");
     if ((options.mode == FANOUT || options.mode == HOLD) && options.threads > 1) usage("fanout and hold take one thread");
     if (options.mode == FANOUT && options.connections < 2) usage("fanout takes two connections at least");
@@ -738,7 +623,7 @@ static void parse_options(int argc, char **argv) {
 int main(int argc, char **argv) {
     parse_options(argc, argv);
     make_frames();
-    make_room_for_files();
+    make_room_for_files((int)options.connections);
     int threads = (int)options.threads;
     struct worker *workers[64];
     pthread_barrier_init(&all_workers, NULL, (unsigned)threads);

@@ -1,11 +1,11 @@
 """Measures znoded and, where it can be found, ZooKeeper 3.9.5 beside it, and prints how they compare.
 
-    python -m bench              speed: every workload, five rounds of znoded, ZooKeeper, znoded, ZooKeeper ...
+    python -m bench              every closed-loop and open-loop workload, five rounds of each server in turn
     python -m bench --cell       the same for a cell of three members beside an ensemble of three servers
     python -m bench --memory     memory: a million znodes, a restart, pauses beside checkpoints, idle sessions
 
-Both servers run on this machine and on one disk, and only one is under load at a time. A round that is not counted
-comes first, so that a Java virtual machine has compiled its code. docs/performance.md describes the method.
+Both servers run on this machine and on one disk, and only one is under load at a time. Rounds that do not count
+come first, so that a Java virtual machine has compiled its code. docs/performance.md describes the method.
 """
 
 from __future__ import annotations
@@ -17,51 +17,52 @@ import os
 import platform
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, TypeVar
 
 from bench.cell import Cell, znoded_cell, zookeeper_cell
 from bench.driver import CACHE, DriverError, NullServer, Ports, Result, load
 from bench.fetch_zookeeper import fetch, find_jars
 from bench.memory import measure_memory, memory_table
+from bench.open_loop import CELL_OPEN_LOOPS, OPEN_LOOPS, SETTINGS, OpenLoop, open_loop_table
 from bench.server import Server, ServerError
 from bench.table import table
 from bench.workloads import CELL_WORKLOADS, WORKLOADS, Workload
 from bench.znoded import Znoded
-from bench.zookeeper import ZooKeeper
+from bench.zookeeper import HEAP_MB, ZooKeeper
 
 Progress = Callable[[str], None]
 Measured = Server | Cell
+M = TypeVar("M", bound=Measured)
+
+VALUE_BYTES = 100
+MEMORY_ZNODES = 1_000_000
+MEMORY_SESSIONS = 10_000
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(arguments)
     jars = find_jars(options.zookeeper_jars) or (fetch() if options.fetch else None)
     options.directory.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=options.directory, prefix="run-") as scratch:
-        ports = count(options.port)
-        servers: Sequence[Measured] = ()
-        try:
-            report: dict[str, Any] = {"machine": machine()}
-            if options.memory:
-                servers = alone = make_servers(Path(scratch), ports, jars)
-                report["memory"] = measure_memory(alone, options.znodes, options.sessions, say)
-                print(memory_table(report["memory"]))
-            else:
-                make, workloads = (make_cells, CELL_WORKLOADS) if options.cell else (make_servers, WORKLOADS)
-                servers = make(Path(scratch), ports, jars)
-                report["speed"] = measure_speed(servers, workloads, next(ports), options)
-                print(speed_table(report["speed"]))
-            report["servers"] = [server.name for server in servers]
-        except (DriverError, ServerError) as error:
-            print(error, file=sys.stderr)
-            return 1
-        finally:
-            for server in servers:
-                server.stop()
+    report: dict[str, Any] = {"machine": machine(), "servers": ["znoded", *(["ZooKeeper"] if jars else [])]}
+    try:
+        if options.memory:
+            with scratch_servers(make_servers, jars, options) as (servers, _):
+                znodes, sessions = options.znodes or MEMORY_ZNODES, options.sessions or MEMORY_SESSIONS
+                report["memory"] = measure_memory(servers, znodes, sessions, say)
+            print(memory_table(report["memory"]))
+        else:
+            measure_workloads(jars, options, report)
+    except (DriverError, ServerError) as error:
+        print(error, file=sys.stderr)
+        return 1
     if jars is None:
         say("ZooKeeper was not measured: there is no folder with its jars. Give --zookeeper-jars DIR, or --fetch.")
     options.json.parent.mkdir(parents=True, exist_ok=True)
@@ -79,16 +80,23 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--only",
         action="append",
-        choices=[w.name for w in (*WORKLOADS, *CELL_WORKLOADS)],
+        choices=[w.name for w in (*WORKLOADS, *CELL_WORKLOADS)] + [w.name for w in (*OPEN_LOOPS, *CELL_OPEN_LOOPS)],
         help="measure this workload only; may be repeated",
     )
     parser.add_argument("--rounds", type=int, default=5, help="rounds that count (default 5)")
     parser.add_argument("--seconds", type=float, default=5.0, help="measured seconds of a round (default 5)")
     parser.add_argument("--warm-up", type=float, default=1.0, help="seconds before them that do not count (default 1)")
-    parser.add_argument("--size", type=int, default=100, help="bytes of a value (default 100)")
+    parser.add_argument(
+        "--jvm-warm-up", type=float, default=20.0, help="seconds of ZooKeeper's rounds that do not count (default 20)"
+    )
+    parser.add_argument("--size", type=int, help="bytes of a value (default 100; 1000 in the big tree)")
     parser.add_argument("--threads", type=int, default=1, help="threads of the load driver (default 1)")
-    parser.add_argument("--znodes", type=int, default=1_000_000, help="znodes of the memory measurement")
-    parser.add_argument("--sessions", type=int, default=10_000, help="idle sessions of the memory measurement")
+    parser.add_argument("--znodes", type=int, help="znodes of the memory measurement or an open-loop workload")
+    parser.add_argument("--sessions", type=int, help="sessions of the memory measurement or an open-loop workload")
+    parser.add_argument("--watches", type=int, help="watches of each session in an open-loop workload")
+    parser.add_argument("--reads", type=int, help="reads a second in an open-loop workload")
+    parser.add_argument("--writes", type=int, help="writes a second in an open-loop workload")
+    parser.add_argument("--hot-interval", type=float, help="seconds between changes of the key that all sessions watch")
     parser.add_argument(
         "--port", type=int, default=21890, help="first port to use, of up to 19 in a row (default 21890)"
     )
@@ -97,21 +105,42 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.memory and options.cell:
         parser.error("--memory measures single servers: leave out --cell")
+    for name in options.only or ():
+        if name.startswith("cell-") != options.cell:
+            parser.error(f"--only {name}: {'leave out' if options.cell else 'add'} --cell")
     return options
 
 
-def make_servers(directory: Path, ports: Iterator[int], jars: Path | None) -> list[Server]:
+def make_servers(directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int) -> list[Server]:
     servers: list[Server] = [Znoded(directory / "znoded", next(ports), admin_port=next(ports))]
     if jars is not None:
-        servers.append(ZooKeeper(jars, directory / "zookeeper", next(ports)))
+        servers.append(ZooKeeper(jars, directory / "zookeeper", next(ports), heap_mb))
     return servers
 
 
-def make_cells(directory: Path, ports: Iterator[int], jars: Path | None) -> list[Cell]:
+def make_cells(directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int) -> list[Cell]:
     cells = [znoded_cell(directory / "znoded", ports)]
     if jars is not None:
-        cells.append(zookeeper_cell(jars, directory / "zookeeper", ports))
+        cells.append(zookeeper_cell(jars, directory / "zookeeper", ports, heap_mb))
     return cells
+
+
+@contextmanager
+def scratch_servers(
+    make: Callable[[Path, Iterator[int], Path | None, int], Sequence[M]],
+    jars: Path | None,
+    options: argparse.Namespace,
+    heap_mb: int = HEAP_MB,
+) -> Iterator[tuple[Sequence[M], int]]:
+    """Servers with empty directories, not started yet, and a spare port. They are stopped and removed at the end."""
+    with tempfile.TemporaryDirectory(dir=options.directory, prefix="run-") as scratch:
+        ports = count(options.port)
+        servers = make(Path(scratch), ports, jars, heap_mb)
+        try:
+            yield servers, next(ports)
+        finally:
+            for server in servers:
+                server.stop()
 
 
 def machine() -> dict[str, Any]:
@@ -125,6 +154,51 @@ def machine() -> dict[str, Any]:
     }
 
 
+def measure_workloads(jars: Path | None, options: argparse.Namespace, report: dict[str, Any]) -> None:
+    """Measure and print the closed-loop workloads, then the open-loop ones, each of which has new servers."""
+    make: Callable[..., Sequence[Measured]] = make_cells if options.cell else make_servers
+    closed, open_loops = (CELL_WORKLOADS, CELL_OPEN_LOOPS) if options.cell else (WORKLOADS, OPEN_LOOPS)
+    if workloads := [each for each in closed if not options.only or each.name in options.only]:
+        with scratch_servers(make, jars, options) as (servers, null_port):
+            report["speed"] = measure_speed(servers, workloads, null_port, options)
+        print(speed_table(report["speed"]))
+    settings = {name: value for name in SETTINGS if (value := getattr(options, name)) is not None}
+    for workload in (replace(each, **settings) for each in open_loops if not options.only or each.name in options.only):
+        with scratch_servers(make, jars, options, workload.heap_mb) as (servers, _):
+            report.setdefault("open_loop", []).append(measure_open_loop(servers, workload, options))
+    if "open_loop" in report:
+        print(open_loop_table(report["open_loop"]))
+
+
+def measure_rounds(
+    servers: Sequence[Measured], title: str, run: Callable[[Measured], Result], options: argparse.Namespace
+) -> dict[str, list[Result]]:
+    """The rounds of each server by name. They take turns, after one round or more that do not count."""
+    for server in servers:
+        warm_at_s = time.monotonic() + (options.jvm_warm_up if server.name == ZooKeeper.name else 0)
+        run(server)
+        while time.monotonic() < warm_at_s:
+            run(server)
+    runs: dict[str, list[Result]] = {server.name: [] for server in servers}
+    for number in range(1, options.rounds + 1):
+        say(f"{title}: round {number} of {options.rounds}")
+        for server in servers:
+            runs[server.name].append(run(server))
+    return runs
+
+
+def measure_open_loop(servers: Sequence[Measured], workload: OpenLoop, options: argparse.Namespace) -> dict[str, Any]:
+    """The workload's settings, and the runs of each server by name."""
+    for server in servers:
+        say(f"starting and filling {server.name}")
+        server.start()
+        workload.fill(server.ports)
+    runs = measure_rounds(
+        servers, workload.title, lambda server: workload.run(server.ports, options.seconds, options.warm_up), options
+    )
+    return {**asdict(workload), "runs": runs}
+
+
 def measure_speed(
     servers: Sequence[Measured], workloads: Sequence[Workload], null_port: int, options: argparse.Namespace
 ) -> list[dict[str, Any]]:
@@ -132,20 +206,11 @@ def measure_speed(
     for server in servers:
         say(f"starting {server.name}")
         server.start()
-        load(server.ports, "fill", size=options.size, depth=16)
+        load(server.ports, "fill", size=value_bytes(options), depth=16)
     measured = []
     for workload in workloads:
-        if options.only and workload.name not in options.only:
-            continue
-        runs: dict[str, list[Result]] = {server.name: [] for server in servers}
-        for number in range(options.rounds + 1):
-            for server in servers:
-                serializable = workload.serializable and server.knows_serializable
-                run = run_workload(server.ports, workload, options, serializable)
-                if number:
-                    runs[server.name].append(run)
-            say(f"{workload.title}: round {number} of {options.rounds}")
-        with NullServer(null_port, options.size) as null_server:
+        runs = measure_rounds(servers, workload.title, partial(run_on, workload, options), options)
+        with NullServer(null_port, value_bytes(options)) as null_server:
             ceiling = run_workload(null_server.port, workload, options)
         measured.append(
             {
@@ -159,15 +224,24 @@ def measure_speed(
     return measured
 
 
+def value_bytes(options: argparse.Namespace) -> int:
+    return VALUE_BYTES if options.size is None else int(options.size)
+
+
+def run_on(workload: Workload, options: argparse.Namespace, server: Measured) -> Result:
+    ports: Ports = server.follower_port() if workload.at_follower and isinstance(server, Cell) else server.ports
+    return run_workload(ports, workload, options, workload.serializable and server.knows_serializable)
+
+
 def run_workload(ports: Ports, workload: Workload, options: argparse.Namespace, serializable: bool = False) -> Result:
     timing = {"seconds": options.seconds, "warm_up": options.warm_up} if workload.timed else {}
-    threads = 1 if workload.mode == "fanout" else options.threads
+    threads = 1 if workload.mode == "fanout" else min(options.threads, workload.connections)
     return load(
         ports,
         workload.mode,
         connections=workload.connections,
         depth=workload.depth,
-        size=options.size,
+        size=value_bytes(options),
         threads=threads,
         serializable=int(serializable),
         **timing,

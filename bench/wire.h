@@ -1,4 +1,4 @@
-/* The few pieces of the ZooKeeper client protocol that the load driver and the null server share.
+/* The few pieces of the ZooKeeper client protocol that the load drivers and the null server share.
  * Integers are big-endian. A frame is an int of its length and the payload; a string or buffer is an int of its length and the bytes. */
 #ifndef ZNODED_BENCH_WIRE_H
 #define ZNODED_BENCH_WIRE_H
@@ -17,10 +17,12 @@ enum {
     OP_SET_DATA = 5,
     OP_PING = 11,
     OP_AUTH = 100,
+    OP_SET_WATCHES = 101,
     OP_CLOSE_SESSION = -11,
     NOTIFICATION_XID = -1,
     PING_XID = -2,
     AUTH_XID = -4,
+    SET_WATCHES_XID = -8,
     STAT_BYTES = 68,
     REPLY_HEADER_BYTES = 16, /* int xid, long zxid, int err */
     CONNECT_REPLY_BYTES = 37,
@@ -75,6 +77,8 @@ static inline int32_t load_int(const uint8_t *at) {
     memcpy(&wire, at, sizeof wire);
     return (int32_t)ntohl(wire);
 }
+
+static inline int64_t load_long(const uint8_t *at) { return (int64_t)((uint64_t)(uint32_t)load_int(at) << 32 | (uint32_t)load_int(at + 4)); }
 
 static inline void put_int(struct buffer *b, int32_t value) { store_int(extend(b, 4), value); }
 

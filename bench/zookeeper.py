@@ -45,10 +45,11 @@ class ZooKeeper(Server):
     name = "ZooKeeper"
     checkpoint_pattern = "data/version-2/snapshot.*"
 
-    def __init__(self, jars: Path, directory: Path, client_port: int) -> None:
+    def __init__(self, jars: Path, directory: Path, client_port: int, heap_mb: int = HEAP_MB) -> None:
         super().__init__(directory, client_port, {})
         self.jars = Path(jars).resolve()
         self.data_dir = self.directory / "data"
+        self._heap_mb = heap_mb
 
     def prepare(self) -> list[str]:
         self.data_dir.mkdir(exist_ok=True)
@@ -56,7 +57,7 @@ class ZooKeeper(Server):
         config_path.write_text(self.configuration())
         return [
             java(),
-            f"-Xmx{HEAP_MB}m",
+            f"-Xmx{self._heap_mb}m",
             "-Dlog4j2.level=WARN",
             "-cp",
             class_path(self.jars),
