@@ -1,3 +1,3 @@
 """A coordination service that speaks the ZooKeeper client protocol."""
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"

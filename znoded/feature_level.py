@@ -18,6 +18,8 @@ class Level(IntEnum):
     BASE = 1
     #: znoded 0.2: leader-assigned times, the keyspace limit, state digests, the zxid base.
     ONE_ENGINE = 2
+    #: znoded 0.3: moving tenants between cells.
+    TENANT_MOVES = 3
 
 
 #: The highest level that this version supports.
