@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import ipaddress
 import json
 import os
 import re
@@ -318,6 +319,14 @@ def _host_name(value: object) -> str:
     raise ValueError
 
 
+def _network(value: object) -> str:
+    text = _text(value).strip()
+    try:
+        return str(ipaddress.ip_network(text.replace("[", "").replace("]", ""), strict=False))
+    except ValueError:
+        raise ValueError from None
+
+
 def _optional_address(value: object) -> str:
     return "" if value == "" else _address(value)
 
@@ -356,5 +365,6 @@ backup_destination = _reader(_backup_destination, "the path of a directory, or s
 http_url = _reader(_matching(r"https?://[^\s/]+/?"), "a URL such as https://s3.example.org:9000")
 age_recipient = _reader(_matching(r"age1[0-9a-z]{58}"), "an age public key, which begins with age1", secret=True)
 host_name = _reader(_host_name, "a host name, without a port")
+network = _reader(_network, "an IP address or a network, such as 192.0.2.7, 10.0.0.0/24 or fd00::/64")
 address = _reader(_address, f"HOST:PORT, {HOST_FORM}")
 optional_address = _reader(_optional_address, f'HOST:PORT, {HOST_FORM}, or "" for none')

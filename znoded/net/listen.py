@@ -10,7 +10,8 @@ from __future__ import annotations
 import errno
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from OpenSSL import SSL
@@ -25,12 +26,15 @@ from twisted.internet.tcp import Port, Server
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
+from znoded.net.balancers import Balancers
 from znoded.net.tls import CIPHERS, ReloadingContext, TlsSettings
 from znoded.net.tls_transport import TlsFactory
 
-#: Connections that may wait to be accepted. Twisted's default of 50 makes a storm of reconnects wait for
-#: retransmissions.
-BACKLOG = 1024
+#: Connections that may wait to be accepted; the kernel lowers it to `net.core.somaxconn`. Those that find no room wait
+#: a second or more for a retransmission.
+BACKLOG = 65_535
+#: Connections that Twisted accepts in one iteration. Its own number grows without limit while clients wait.
+ACCEPTS_MOST = 100
 #: Twice the time for which Kubernetes' DNS remembers that a name is unknown.
 NAME_TIMEOUT_S = 60
 NAME_RETRY_S = 1
@@ -76,13 +80,20 @@ class _DualStackServer(Server):
         return peer
 
 
-async def listen(reactor: Any, endpoint: str, factory: Any, *, framed: bool = False) -> Listener:
-    """Listen at `endpoint`; `framed` is as for `TlsFactory`. Raises CannotListenError or TlsFilesError."""
+async def listen(
+    reactor: Any, endpoint: str, factory: Any, *, framed: bool = False, balancers: Balancers | None = None
+) -> Listener:
+    """Listen at `endpoint`. Raises CannotListenError or TlsFilesError.
+
+    `framed` is as for `TlsFactory`. Connections from `balancers` begin with a PROXY header, before any TLS.
+    """
     tcp = _parse(endpoint)
+    if tcp and tcp.tls:
+        factory = TlsFactory(ReloadingContext(tcp.tls), factory, reactor, framed=framed)
+    if balancers:
+        factory = balancers.in_front_of(factory)
     if tcp is None:
         return Listener([await endpoints.serverFromString(reactor, endpoint).listen(factory)])
-    if tcp.tls:
-        factory = TlsFactory(ReloadingContext(tcp.tls), factory, reactor, framed=framed)
     if not tcp.interface:
         return Listener(_listen_everywhere(reactor, tcp, factory))
     if isIPAddress(tcp.interface) or isIPv6Address(tcp.interface):
@@ -90,7 +101,9 @@ async def listen(reactor: Any, endpoint: str, factory: Any, *, framed: bool = Fa
     return Listener(await _listen_at_name(reactor, tcp, factory))
 
 
-async def listen_all(reactor: Any, described: Sequence[str], factory: Any, *, framed: bool = False) -> list[Listener]:
+async def listen_all(
+    reactor: Any, described: Sequence[str], factory: Any, *, framed: bool = False, balancers: Balancers | None = None
+) -> list[Listener]:
     """Listen at several endpoints, which may divide a port between the IP families: `tcp:2181` and `tcp6:2181`."""
     places = {endpoint: _parse(endpoint) for endpoint in described}
     opened: dict[str, Listener] = {}
@@ -98,7 +111,7 @@ async def listen_all(reactor: Any, described: Sequence[str], factory: Any, *, fr
     # Those with an interface come first: one without takes the families that are left.
     for endpoint, tcp in sorted(places.items(), key=lambda item: not (item[1] and item[1].interface)):
         if tcp is None or tcp not in everywhere:
-            opened[endpoint] = await listen(reactor, endpoint, factory, framed=framed)
+            opened[endpoint] = await listen(reactor, endpoint, factory, framed=framed, balancers=balancers)
         if tcp and tcp.port and not tcp.interface:
             everywhere.append(tcp)
     return [opened[endpoint] for endpoint in places if endpoint in opened]
@@ -165,7 +178,13 @@ def _listen_tcp(reactor: Any, tcp: _Tcp, factory: Any) -> IListeningPort:
         port.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if ":" in tcp.interface:
             port.transport = _DualStackServer
+        port.doRead = partial(_accept_some, port, port.doRead)  # type: ignore[method-assign]
     return port
+
+
+def _accept_some(port: Port, accept: Callable[[], None]) -> None:
+    port.numberAccepts = ACCEPTS_MOST
+    accept()
 
 
 def certificate_files(endpoint: str) -> list[str]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import select
 import socket
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, cast
@@ -18,16 +19,19 @@ from twisted.internet.error import ConnectionDone, ConnectionLost
 from twisted.internet.interfaces import IListeningPort, IReadDescriptor
 from twisted.internet.tcp import Connection, Port, Server
 from twisted.logger import Logger
+from twisted.protocols.policies import WrappingFactory
 from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from znoded.net.open_files import room_for_connections
 from znoded.net.reactor import has_epoll
+from znoded.net.time_share import TimeShare
 
 RECEIVE_BYTES = 64 * 1024
-#: Sockets read, and connections accepted, before the reactor has its turn again. Of a crowd of new clients, the first
-#: are let in while the last still connect.
+#: Sockets read before the reactor has its turn again.
 READY_LIMIT = 512
+#: Connections accepted in one batch. Of a crowd of new clients, the first are let in while the last still connect.
 ACCEPT_LIMIT = 16
 
 log = Logger()
@@ -46,6 +50,9 @@ class SocketPoller:
         self._serve = serve
         self._epoll: Any = select.epoll() if has_epoll() else None
         self._transports: dict[int, PolledServer] = {}
+        #: The listening sockets at which clients were left waiting in the last iteration.
+        self._backlogged: dict[socket.socket, TimeShare] = {}
+        self._descriptors_most = room_for_connections()
 
     def start(self) -> None:
         """Be polled by the reactor."""
@@ -64,11 +71,26 @@ class SocketPoller:
 
         The ports of `unix:` endpoints are a kind of TCP port to Twisted; the factory of `ssl:` ones adds TLS.
         """
-        if self._epoll is not None and type(port) is Port and not isinstance(port.factory, TLSMemoryBIOFactory):
+        if self._epoll is not None and type(port) is Port and not _adds_tls(port.factory):
             cast(Any, port).doRead = partial(self._accept, port, port.doRead)
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
-        """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once."""
+        """Accept one batch; if that was too little the last time, as many as fit into a share of the time.
+
+        Otherwise a busy process, whose iterations are long, would take minutes to accept the clients of a dead one.
+        """
+        share = self._backlogged.pop(port.socket, None)
+        deadline_s = share.deadline_s() if share else 0.0
+        while self._accept_batch(port, accept_by_twisted):
+            if time.monotonic() >= deadline_s:
+                self._backlogged[port.socket] = TimeShare(0.0)
+                return
+
+    def _accept_batch(self, port: Port, accept_by_twisted: Callable[[], None]) -> bool:
+        """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once.
+
+        Returns whether more may wait and there are descriptors for them: refused ones are closed only later.
+        """
         # Not `socket.accept`: it makes enums of family and type for each client, which adds half of the kernel's time.
         accept, family, kind = cast(Any, port.socket)._accept, port.socket.family, port.socket.type
         clients: list[tuple[socket.SocketType, Any]] = []
@@ -89,6 +111,7 @@ class SocketPoller:
                 log.failure("internal error while accepting a connection; closing it")
                 client.close()
         self._receive(accepted)
+        return len(clients) == ACCEPT_LIMIT and descriptor < self._descriptors_most
 
     def add(self, descriptor: int, transport: PolledServer) -> None:
         """Read this one when it is ready."""
@@ -148,6 +171,12 @@ class SocketPoller:
         return "clients"
 
 
+def _adds_tls(factory: object) -> bool:
+    while isinstance(factory, WrappingFactory) and not isinstance(factory, TLSMemoryBIOFactory):
+        factory = factory.wrappedFactory
+    return isinstance(factory, TLSMemoryBIOFactory)
+
+
 class PolledServer(Server):
     """The transport of an accepted connection that a poller reads."""
 
@@ -169,6 +198,21 @@ class PolledServer(Server):
         self.connected = 1
         self.startReading()
         protocol.makeConnection(self)
+
+    def filter_input(self, consume: Callable[[bytes], bytes] | None) -> None:
+        """Give what arrives to `consume`, and serve only what that returns; None ends this."""
+        self.receive = self.socket.recv if consume is None else partial(self._receive_filtered, consume)
+
+    def _receive_filtered(self, consume: Callable[[bytes], bytes], size_bytes: int) -> bytes:
+        data: bytes = self.socket.recv(size_bytes)
+        try:
+            rest = data and consume(data)
+        except Exception:
+            log.failure("internal error while accepting a connection; closing it")
+            return b""
+        if data and not rest:
+            raise BlockingIOError
+        return rest
 
     def startReading(self) -> None:
         """Have the poller read it."""

@@ -12,11 +12,15 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
 
+from znoded.net.handshake_queue import HandshakeQueue
+from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import Complaints
 from znoded.net.tls import explained
 
 LENGTH_BYTES = 4
 DRAIN_BYTES = 64 * 1024
+#: A connection that sends more before it is answered does not wait in the handshake queue.
+HELLO_BYTES_MOST = 32 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
 HANDSHAKE_RECORD = 0x16
 #: On a port for both kinds: how long a connection may send nothing, and how many may do so at a time.
@@ -29,12 +33,31 @@ class TlsTransport(TLSMemoryBIOProtocol):
 
     factory: TlsFactory
     _has_received = False
+    _sent_proxy_header = False
+    #: What the client sent while its handshake waits in the factory's queue.
+    _hello: bytes | None = None
 
     def dataReceived(self, data: bytes) -> None:
-        self._has_received = True
-        super().dataReceived(data)  # type: ignore[no-untyped-call]
+        if self._hello is not None:
+            self._hello += data
+            if len(self._hello) > HELLO_BYTES_MOST:
+                self._begin_handshake()
+        elif self._has_received:
+            super().dataReceived(data)  # type: ignore[no-untyped-call]
+        else:
+            self._hello = data
+            self.factory.handshakes.run(self._begin_handshake)
+
+    def _begin_handshake(self) -> None:
+        """Answer the client's hello, which is the costly step. Nothing is done for a client that gave up meanwhile."""
+        hello, self._hello = self._hello, None
+        if hello is not None:
+            self._has_received = True
+            self._sent_proxy_header = may_be_header(hello)
+            super().dataReceived(hello)  # type: ignore[no-untyped-call]
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self._hello = None
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
         if self._has_received and not self._handshakeDone:
             self._log_failed_handshake()
@@ -44,7 +67,9 @@ class TlsTransport(TLSMemoryBIOProtocol):
         failure: Any = self._reason
         why = explained(failure.value) if failure else "the connection ended or timed out"
         why = getattr(self._tlsConnection, "refusal", "") or why
-        if why in ("wrong version number", "http request", "packet length too long"):
+        if self._sent_proxy_header:
+            why = "it sent a PROXY header, but its address is not in proxy_protocol_from"
+        elif why in ("wrong version number", "http request", "packet length too long"):
             why += " (the client does not speak TLS)"
         peer = self.getPeer()  # type: ignore[no-untyped-call]
         host, port = getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
@@ -143,6 +168,7 @@ class TlsFactory(TLSMemoryBIOFactory):
         self.protocol = FramedTlsTransport if framed else TlsTransport
         self.reactor = reactor
         self.complaints = Complaints(lambda: int(reactor.seconds() * 1000))
+        self.handshakes = HandshakeQueue(reactor)
         #: With their timeouts, oldest first.
         self.silent: dict[Undecided, Any] = {}
         self._accepts_plain = accepts_plain

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from znoded.config import Limits
@@ -44,17 +45,27 @@ class Admission:
         """How many connections were refused."""
         return self.rejected_by.total()
 
+    @property
+    def room(self) -> int:
+        """How many more connections may be let in."""
+        return (self._connections_most or sys.maxsize) - len(self._connections) + self._own_count
+
     def cap(self, connections: int) -> None:
         """Let no more than so many connections in, whatever the limits say."""
         self._connections_most = min(self._connections_most or connections, connections)
 
-    def enter(self, connection: ClientConnection) -> str | None:
-        """Let a connection in. Returns why not, if it may not."""
+    def enter(
+        self, connection: ClientConnection, displace: Callable[[], ClientConnection | None] = lambda: None
+    ) -> str | None:
+        """Let a connection in. Returns why not, if it may not.
+
+        When there is no room, `displace()` may close another connection and return it.
+        """
         if connection.is_own:
             self._own_count += 1
             self._connections[connection] = None
             return None
-        refusal = self._refusal(connection)
+        refusal = self._refusal(connection, displace)
         if refusal is not None:
             return refusal
         self._count_of[connection.host] = self._count_of.get(connection.host, 0) + 1
@@ -62,16 +73,17 @@ class Admission:
         self._lobby[connection] = None
         return None
 
-    def _refusal(self, connection: ClientConnection) -> str | None:
+    def _refusal(self, connection: ClientConnection, displace: Callable[[], ClientConnection | None]) -> str | None:
         limits = self._limits
         count = self._count_of.get(connection.host, 0)
         if limits.connections_per_address and count >= limits.connections_per_address:
             self.rejected_by["connections_per_address"] += 1
             return f"its address already has {count} open connections (limits.connections_per_address)"
-        others = len(self._connections) - self._own_count
-        if self._connections_most and others >= self._connections_most:
+        if self.room <= 0:
             self.rejected_by["connections"] += 1
-            return f"{others} connections are already open (limits.connections)"
+            if (displaced := displace()) is None:
+                return f"{len(self._connections) - self._own_count} connections are already open (limits.connections)"
+            self.leave(displaced)
         return None
 
     def leave_lobby(self, connection: ClientConnection) -> None:

@@ -68,6 +68,15 @@ class SessionReports:
             return
         self._tell([connection.session_id for connection in connections if connection.live is not None])
 
+    def report_now(self, session_ids: list[int]) -> None:
+        """These sessions were heard by connections that do not have them yet, or that are not read from."""
+        if self._cell.leads:
+            return
+        if self._cell.reaches_leader:
+            self._tell(session_ids)
+        else:
+            self._heard_unconnected.update(session_ids)
+
     def kept_alive(self, live: LiveSession) -> None:
         """A session was heard otherwise than by a connection of its own."""
         if self._cell.leads:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
+
+from znoded.net.time_share import TimeShare
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -17,18 +20,32 @@ TURN_S = 0.005
 
 
 class Turns:
-    """The line of one member. In each round of the reactor one connection of it goes on."""
+    """The line of one member. In each reactor iteration its connections go on for a share of the time, once each."""
 
     def __init__(self, reactor: Any) -> None:
         self._reactor = reactor
         self._line: deque[ClientConnection] = deque()
+        self._share = TimeShare(TURN_S)
 
     def wait(self, connection: ClientConnection) -> None:
         """Stop this connection, which is not in the line yet, until its turn comes."""
         connection.in_line = True
         self._line.append(connection)
         if len(self._line) == 1:
-            self._reactor.callLater(0, self._next)
+            self._go_on_later()
+
+    def _go_on_later(self) -> None:
+        self._share.pause()
+        self._reactor.callLater(0, self._go_on)
+
+    def _go_on(self) -> None:
+        deadline_s = self._share.deadline_s()
+        for _ in range(len(self._line)):
+            self._next()
+            if time.monotonic() >= deadline_s:
+                break
+        if self._line:
+            self._go_on_later()
 
     def _next(self) -> None:
         connection = self._line[0]
@@ -39,5 +56,3 @@ class Turns:
             log.failure("internal error while serving a client; closing its connection")
             connection.abort()
         self._line.popleft()
-        if self._line:
-            self._reactor.callLater(0, self._next)

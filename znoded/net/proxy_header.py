@@ -1,0 +1,107 @@
+"""Parses the header of HAProxy's PROXY protocol, versions 1 and 2.
+
+Twisted's parsers do not serve: they refuse `PROXY UNKNOWN` and a version 2 header that arrives in parts, and they take
+any text for an address.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from typing import NamedTuple
+
+V1_SIGNATURE = b"PROXY "
+V2_SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
+#: By the specification, with the line's end.
+V1_BYTES_MOST = 107
+#: The format allows 64 KiB. Balancers that add TLS details or endpoint ids send a few hundred bytes.
+V2_BYTES_MOST = 4096
+
+_V1_FAMILIES = {b"TCP4": socket.AF_INET, b"TCP6": socket.AF_INET6}
+#: Version and command, family and transport, and the length of the rest.
+_V2_HEAD = struct.Struct(">12xBBH")
+_V2_LOCAL, _V2_PROXY = 0x20, 0x21
+#: TCP over IPv4 and IPv6: the source address and port, without the destination's.
+_V2_SOURCES = {0x11: (socket.AF_INET, struct.Struct(">4s4xH2x")), 0x21: (socket.AF_INET6, struct.Struct(">16s16xH2x"))}
+#: Unspecified, UDP and Unix sockets, which name no TCP client.
+_V2_OTHERS = (0x00, 0x12, 0x22, 0x31, 0x32)
+_IPV4_MAPPED = bytes(10) + b"\xff\xff"
+
+
+class InvalidHeader(ValueError):
+    """The message says what is wrong with the header."""
+
+
+class Header(NamedTuple):
+    """`client` is a host and a port; None if the connection is the balancer's own, or it does not know the client."""
+
+    size_bytes: int
+    client: tuple[str, int] | None
+
+
+def may_be_header(data: bytes) -> bool:
+    """Whether `data`, however short, begins as a header does."""
+    return any(signature.startswith(data[: len(signature)]) for signature in (V1_SIGNATURE, V2_SIGNATURE))
+
+
+def parse_header(data: bytes) -> Header | None:
+    """The header at the start of `data`, which `may_be_header`; None if it is not complete. Raises InvalidHeader."""
+    return _version_1(data) if data.startswith(b"P") else _version_2(data)
+
+
+def _version_1(data: bytes) -> Header | None:
+    size_bytes = data.find(b"\n", 0, V1_BYTES_MOST) + 1
+    if not size_bytes:
+        if len(data) >= V1_BYTES_MOST:
+            raise InvalidHeader(f"its line is longer than {V1_BYTES_MOST} bytes")
+        return None
+    if not data.endswith(b"\r\n", 0, size_bytes):
+        raise InvalidHeader("its line does not end with CR LF")
+    line = data[: size_bytes - 2]
+    _, kind, *fields = line.split(b" ")
+    if kind == b"UNKNOWN":
+        return Header(size_bytes, None)
+    try:
+        family = _V1_FAMILIES[kind]
+        source, destination, source_port, destination_port = fields
+        socket.inet_pton(family, destination.decode())
+        _port(destination_port)
+        return Header(size_bytes, (_host(family, socket.inet_pton(family, source.decode())), _port(source_port)))
+    except (KeyError, ValueError, OSError):
+        expected = "TCP4 or TCP6, two addresses of that kind and two ports"
+        raise InvalidHeader(f'expected {expected}, but got "{line.decode("latin-1")}"') from None
+
+
+def _port(digits: bytes) -> int:
+    if not digits.isdigit() or int(digits) > 0xFFFF:
+        raise ValueError
+    return int(digits)
+
+
+def _version_2(data: bytes) -> Header | None:
+    if len(data) < _V2_HEAD.size:
+        return None
+    command, kind, length = _V2_HEAD.unpack_from(data)
+    size_bytes = _V2_HEAD.size + length
+    if command not in (_V2_LOCAL, _V2_PROXY):
+        raise InvalidHeader(f"unknown version or command {command:#04x}")
+    if size_bytes > V2_BYTES_MOST:
+        raise InvalidHeader(f"it has {size_bytes} bytes, and the limit is {V2_BYTES_MOST}")
+    if len(data) < size_bytes:
+        return None
+    if command == _V2_LOCAL or kind in _V2_OTHERS:
+        return Header(size_bytes, None)
+    if kind not in _V2_SOURCES:
+        raise InvalidHeader(f"unknown address family or transport {kind:#04x}")
+    family, source = _V2_SOURCES[kind]
+    if length < source.size:
+        raise InvalidHeader(f"its addresses have {length} bytes instead of {source.size}")
+    address, port = source.unpack_from(data, _V2_HEAD.size)
+    return Header(size_bytes, (_host(family, address), port))
+
+
+def _host(family: int, address: bytes) -> str:
+    """A balancer that listens for both families reports an IPv4 client with a mapped address; ACLs name it as IPv4."""
+    if address.startswith(_IPV4_MAPPED):
+        return socket.inet_ntoa(address[len(_IPV4_MAPPED) :])
+    return socket.inet_ntop(family, address)
