@@ -30,7 +30,8 @@ LAYERS = [
     {"status"},
     {"server"},
     {"api", "admin", "backup", "proxy", "migrate"},
-    {"cli", "service"},
+    {"daemon"},
+    {"cli", "service", "proxy_service"},
     {"command"},
 ]
 #: The public libraries, which import nothing of the server.

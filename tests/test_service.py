@@ -24,6 +24,7 @@ from tests.status.fakes import Server
 from znoded import service
 from znoded.command import main
 from znoded.config import Config, parse
+from znoded.daemon import service as daemon
 from znoded.server.backups import Backups
 from znoded.service import MemberService, Options, makeService
 from znoded.status.four_letter_words import Words
@@ -44,7 +45,7 @@ class FakeMember:
         self.starting: Deferred[None] = Deferred()
         self.stopped = False
         self.config = config
-        self.replica = None
+        self.replica = self.feed = None
         self.backups = Backups(reactor, None, None)
         self.words = Words(Server(config), ())
 
@@ -80,15 +81,15 @@ def member(monkeypatch: pytest.MonkeyPatch) -> FakeMember:
 def failures(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The reasons for which the process was ended."""
     reasons: list[str] = []
-    monkeypatch.setattr(service, "exit_in_failure", lambda reactor, reason: reasons.append(reason))
+    monkeypatch.setattr(daemon, "exit_in_failure", lambda reactor, reason: reasons.append(reason))
     return reasons
 
 
 @pytest.fixture(autouse=True)
 def the_process_is_left_alone(monkeypatch: pytest.MonkeyPatch, reactor: MemoryReactorClock) -> None:
     """A fake member may never finish its stop, and the deadline for that would end the process that runs the tests."""
-    monkeypatch.setattr(service, "limit_stop", lambda reactor, drain_s: lambda: None)
-    monkeypatch.setattr(service, "exit_on_fatal_errors", lambda: None)
+    monkeypatch.setattr(daemon, "limit_stop", lambda reactor, drain_s: lambda: None)
+    monkeypatch.setattr(daemon, "exit_on_fatal_errors", lambda: None)
     monkeypatch.setattr("twisted.internet.reactor", reactor)
     monkeypatch.setattr("sys.setswitchinterval", lambda interval_s: None)
 
@@ -296,4 +297,4 @@ def test_timers_follow_the_monotonic_clock_and_threads_get_their_turn_soon(
     options.parseOptions(["--admin", ""])
     service.makeService(options)
     assert reactor.seconds is time.monotonic
-    assert intervals == [service.SWITCH_INTERVAL_S]
+    assert intervals == [daemon.SWITCH_INTERVAL_S]

@@ -29,11 +29,13 @@ class Sessions:
             raise errors.not_leader()
         if len(self._member.sessions) >= self._member.limits.sessions:
             raise errors.busy()
-        session_id = self._member.handshake.open_unconnected(timeout_ms)
-        if session_id is None:
+        ids: list[int] = []
+        if not self._member.handshake.open_unconnected(timeout_ms, ids.append):
             raise errors.disk_full()
-        await self._backend.waiting.until(lambda: session_id in self._tree.sessions)
-        return self._tree.sessions[session_id]
+        await self._backend.waiting.until(lambda: bool(ids) and (ids[-1] in self._tree.sessions or not ids[-1]))
+        if not ids[-1]:
+            raise errors.busy()
+        return self._tree.sessions[ids[-1]]
 
     async def opened_by(self, secret: str) -> Session:
         """The session that a secret opens; it was heard of just now. Raises session_expired."""

@@ -77,9 +77,9 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
         yield from ((f"{key}[{index}]", endpoint) for index, endpoint in enumerate(endpoints))
     if config.member in config.cell.members:
         yield "cell.listen" if config.cell.listen else f"cell.members.{config.member}.peer", config.peer_listen
-    for name, optional in (("admin", config.admin), ("metrics", config.metrics), ("api", config.api)):
-        if optional.listen:
-            yield f"{name}.listen", optional.listen
+    for name in ("admin", "metrics", "api", "proxy"):
+        if endpoint := getattr(config, name).listen:
+            yield f"{name}.listen", endpoint
 
 
 def _contradictions_in_the_cell(config: Config) -> Iterator[Problem]:

@@ -32,10 +32,15 @@ def load_toml(path: str, overrides: Mapping[str, object] | None = None) -> Confi
 
     Raises ConfigError.
     """
+    return parse(read_toml(path), overrides, source=path)
+
+
+def read_toml(path: str) -> dict[str, object]:
+    """The tables of a TOML file, unchecked. Raises ConfigError."""
     text = ""
     try:
         text = read_text(path)
-        table = tomllib.loads(text)
+        return tomllib.loads(text)
     except OSError as error:
         raise ConfigError(path, [Problem("the file", f"cannot be read: {error.strerror}")]) from error
     except (ValueError, RecursionError) as error:  # those of TOML and UTF-8 are ValueErrors
@@ -43,7 +48,6 @@ def load_toml(path: str, overrides: Mapping[str, object] | None = None) -> Confi
         raise ConfigError(
             path, [Problem("the file", f"is not TOML: {error}{_odd_character(text, error)}{advice}")]
         ) from error
-    return parse(table, overrides, source=path)
 
 
 def _odd_character(text: str, error: Exception) -> str:

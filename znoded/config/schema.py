@@ -222,6 +222,24 @@ class CellConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class ProxyConfig:
+    """What a proxy follows, and how a member or proxy feeds those that follow it."""
+
+    #: Peer addresses of members, or where standalone servers and other proxies `listen`. Only a proxy has any.
+    upstream: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2888"]'), ())
+    #: None: the host name and the client port.
+    name: str | None = key(values.text, None)
+    max_lag_ms: int = key(values.integer(100, HOUR_MS, "ms"), 5_000)
+    #: A port for proxies alone. A member of a cluster takes them at its peer port too.
+    listen: str | None = key(values.optional_endpoint, None)
+    #: What proxies prove in place of the cell's secret, so that they cannot pass for members.
+    secret_file: str | None = key(values.secret_file, None)
+    #: Where peers are pinned, the certificate of a proxy names one of these, or the host of a member.
+    hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["proxy.example.org"]'), ())
+    backlog_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
+
+
+@dataclass(frozen=True, slots=True)
 class BackupConfig:
     """Scheduled backups, which the leader takes. Without recipients they are not encrypted."""
 
@@ -262,8 +280,14 @@ class Config:
     logging: LoggingConfig = section(LoggingConfig)
     history: HistoryConfig = section(HistoryConfig)
     cell: CellConfig = section(CellConfig)
+    proxy: ProxyConfig = section(ProxyConfig)
     backup: BackupConfig | None = section(BackupConfig, optional=True)
     migrate: MigrateConfig | None = section(MigrateConfig, optional=True)
+
+    @property
+    def is_proxy(self) -> bool:
+        """Whether this is the configuration of a proxy."""
+        return bool(self.proxy.upstream)
 
     @property
     def session_timeout_min_ms(self) -> int:

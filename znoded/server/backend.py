@@ -1,4 +1,4 @@
-"""What the protocol front end needs of whatever orders its commands. The Raft replica is one such back end.
+"""What the protocol front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
 
 In the other direction, a back end hands committed commands to `FrontEnd.apply_batch`, and a whole new state to
 `FrontEnd.load`.
@@ -19,6 +19,10 @@ class Backend(Protocol):
     standalone: bool
     #: Whether commands are taken now.
     writable: bool
+
+    @property
+    def cluster_id(self) -> str:
+        """Whose log the commands are from."""
 
     @property
     def leads(self) -> bool:
@@ -76,7 +80,7 @@ class Backend(Protocol):
         """Send the leader a report of the sessions heard here. It may be lost."""
 
     def tell_members(self, payload: bytes) -> None:
-        """Send all other members a report of the tenants' usage here. It may be lost."""
+        """Send all other members, or a proxy's upstream, a report of the tenants' usage here. It may be lost."""
 
     def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
         """A part of a stored value, for the history; None if it is not there or cannot be read now."""

@@ -198,7 +198,7 @@ class Delivery:
         if live is not None and live.closing and sequence == EXPIRY_SEQUENCE:
             member.sessions.expired_count += 1
         if live is not None and sequence == EXPIRY_SEQUENCE and member.serving:  # not while the log is replayed
-            member.expiry_log.expired(live, member.config.member)
+            member.expiry_log.expired(live, member.number)
         if live is not None and live.former is not None:
             live.former.abort()
         if live is None or live.connection is None:

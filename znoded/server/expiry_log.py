@@ -16,7 +16,7 @@ from znoded.feature_level import Level
 from znoded.net.limited_log import LimitedLog
 from znoded.server.backend import Backend
 from znoded.server.sessions import LiveSession
-from znoded.tree.sessions import attach_member
+from znoded.tree.sessions import AT_A_PROXY, attach_member
 from znoded.tree.tree import Tree
 
 LINES_PER_MINUTE = 100
@@ -60,14 +60,16 @@ class ExpiryLog:
     def expired(self, live: LiveSession, own_number: int) -> None:
         """The expiry of a session was applied. `live.closing` marks the member that decided it."""
         member = attach_member(live.attach)
-        if not live.closing and member != own_number:
+        has_address = bool(live.address) and live.address_attach == live.attach
+        if not live.closing and (member != own_number or (member == AT_A_PROXY and not has_address)):
             return
+        where = "a proxy" if member == AT_A_PROXY else "member {member}"
         self._log.info(
-            "session {session} expired: no heartbeat for {timeout_ms} ms from client {address} at member {member}",
+            "session {session} expired: no heartbeat for {timeout_ms} ms from client {address} at " + where,
             event="session_expired",
             session=f"0x{live.session_id & (1 << 64) - 1:x}",
             timeout_ms=live.timeout_ms,
-            address=live.address if live.address and live.address_attach == live.attach else "(unknown address)",
+            address=live.address if has_address else "(unknown address)",
             member=member,
         )
 

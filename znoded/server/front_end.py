@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, inlineCallbacks, su
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from znoded.config import Config
+from znoded.config import Config, Limits
 from znoded.net.batch_policy import BatchPolicy
 from znoded.net.exit import exit_in_failure
 from znoded.net.open_files import grow_table, room_for_connections
@@ -91,6 +91,9 @@ class FrontEnd(MemberState):
         self.serving = True
         if not waits_for_peers:
             yield self._open()
+        self._log_start()
+
+    def _log_start(self) -> None:
         log.info(
             "Member {member} serves {path}: {nodes} znodes, {sessions} sessions",
             member=self.config.member,
@@ -138,6 +141,7 @@ class FrontEnd(MemberState):
         if self._ticking.running:
             self._ticking.stop()
         self._housekeeping.stop()
+        self.feed.stop()
         yield self.listeners.close()
         for connection in self.admission:
             connection.stop_reading()
@@ -156,7 +160,8 @@ class FrontEnd(MemberState):
             room -= self.api_connections
         self.admission.cap(room)
         grow_table()
-        if not 0 < self.limits.connections <= room:
+        is_enough_for_a_proxy = self.config.is_proxy and not self.limits.connections and room >= Limits().connections
+        if not (0 < self.limits.connections <= room or is_enough_for_a_proxy):
             log.warn(
                 "limits.connections is {limit}, but the open file limit leaves room for {room}: raise it "
                 "(LimitNOFILE= for systemd, ulimit -n for a shell)",
@@ -179,6 +184,8 @@ class FrontEnd(MemberState):
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply committed commands."""
+        if self.feed.is_enabled:
+            self.feed.committed(first_index, commands)
         self.delivery.apply_batch(first_index, commands)
 
     def load(self, read_table: ReadTable) -> None:
@@ -189,6 +196,7 @@ class FrontEnd(MemberState):
         self.sessions.forget_all()
         self.track_sessions()
         self.migration.state_replaced()
+        self.feed.state_replaced()
         self.tenancy.applied()
 
     def leader_reached(self) -> None:
@@ -211,6 +219,7 @@ class FrontEnd(MemberState):
         if self.gate is not None:
             self.gate.report_again()
         self._reports.report_kept_alive_again()
+        self.feed.reports_lost()
 
     def heard(self, live: LiveSession) -> None:
         """A session is kept alive by who has no connection for it."""

@@ -19,8 +19,16 @@ from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
 from znoded.server.member_state import MemberState
 from znoded.server.replies import connect_frame
 from znoded.server.sessions import LiveSession
-from znoded.tree.proposals import attach_session, new_session
-from znoded.tree.sessions import MARK_BITS, PASSWORD_BYTES, attach_member, next_attach, password_if_not_over
+from znoded.tree.proposals import attach_session
+from znoded.tree.sessions import (
+    AT_A_PROXY,
+    MARK_BITS,
+    PASSWORD_BYTES,
+    attach_mark,
+    attach_member,
+    next_attach,
+    password_if_not_over,
+)
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 #: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
@@ -135,22 +143,30 @@ class Handshake:
                 connection, f"there are already {len(member.sessions)} sessions (limits.sessions)", "sessions"
             )
             return
-        session_id = member.next_session_id()
-        attach = self._first_attach
-        if not member.propose(new_session(wall_ms(), session_id, attach, timeout_ms, None)):
-            connection.abort()
-            return
         connection.state = OPENING
-        self._opening[session_id, attach] = connection
+        if not member.open_session(self._first_attach, timeout_ms, partial(self._assigned, connection, [])):
+            connection.abort()
 
-    def open_unconnected(self, timeout_ms: int) -> int | None:
-        """Propose a session that no connection waits for: its id, or None while the log takes nothing."""
-        session_id = self._member.next_session_id()
-        proposed = new_session(wall_ms(), session_id, self._first_attach, timeout_ms, None)
-        return session_id if self._member.propose(proposed) else None
+    def _assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
+        if earlier_ids:
+            self._opening.pop((earlier_ids.pop(), self._first_attach), None)
+        if session_id:
+            earlier_ids.append(session_id)
+            self._opening[session_id, self._first_attach] = connection
+        else:
+            connection.abort()
+
+    def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
+        """Propose a session that no connection waits for; see `MemberState.open_session`."""
+        return self._member.open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:
-        return next_attach(attach, self._member.config.member, self._mark)
+        return next_attach(attach, self._member.number, self._mark)
+
+    def _is_own(self, attach: int) -> bool:
+        """Whether a connection to this process has this attach. Proxies share a number, and differ in their marks."""
+        number = self._member.number
+        return attach_member(attach) == number and (number != AT_A_PROXY or attach_mark(attach) == self._mark)
 
     def session_created(self, session_id: int, attach: int, error: int) -> None:
         """A new session came out of the log: watch over it, and let its client in if it waits here.
@@ -215,7 +231,7 @@ class Handshake:
         """
         live.connection = None
         connection.forbid_writes()
-        if attach_member(attach) == self._member.config.member or connection.pending:
+        if self._is_own(attach) or connection.pending:
             connection.abort()
         else:
             live.former = connection

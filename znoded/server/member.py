@@ -36,6 +36,7 @@ from znoded.tree.migration.commands import begin
 from znoded.tree.migration.state import Phase
 from znoded.tree.proposals import new_term
 from znoded.tree.tables import NODES, ReadTable, digest_input, take_everything
+from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.machine import Plan, Refusal
 from znoded.zab_raft.replica.members import Roster
 from znoded.zab_raft.replica.replica import Replica
@@ -103,6 +104,10 @@ class Member(FrontEnd):
     def roster(self) -> Roster:
         return self._roster.current
 
+    @property
+    def proxies(self) -> Proxies:
+        return self.feed
+
     def found(self, roster: Roster) -> None:
         self._roster.found(roster)
 
@@ -163,8 +168,8 @@ class Member(FrontEnd):
                 live.heard_ms = now_ms
 
     def usage_reported(self, raft_id: int, payload: bytes) -> None:
-        """CellMachine: another member served tenants."""
-        self.tenancy.reported(raft_id, payload)
+        """CellMachine: another member served tenants, or one of its proxies did."""
+        self.feed.usage_from_above(raft_id, payload)
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         super().apply_batch(first_index, commands)

@@ -19,6 +19,7 @@ from znoded.server.admission import Admission
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection, State
 from znoded.server.expiry_log import ExpiryLog
+from znoded.server.feed.feed import Feed
 from znoded.server.flusher import Flusher
 from znoded.server.read_gate import ReadGate
 from znoded.server.receipts import Receipts
@@ -29,7 +30,8 @@ from znoded.status.four_letter_words import Words
 from znoded.status.stats import ServerStats
 from znoded.tree.migration.state import Phase
 from znoded.tree.options import TreeOptions
-from znoded.tree.sessions import SESSION_NUMBER_BITS, as_long
+from znoded.tree.proposals import new_session
+from znoded.tree.sessions import AT_A_PROXY, SESSION_NUMBER_BITS, as_long
 from znoded.tree.tree import Tree
 from znoded.watches.table import Watches
 
@@ -60,6 +62,8 @@ class MemberState:
 
     def __init__(self, config: Config, reactor: Any, backend: Backend) -> None:
         self.config = config
+        #: Whose connections they are, in the attach of each.
+        self.number = AT_A_PROXY if config.is_proxy else config.member
         self.limits = config.limits
         self.tree = Tree(tree_options(config))
         self.watches: Watches[ClientConnection] = Watches()
@@ -76,6 +80,7 @@ class MemberState:
         self.flusher = Flusher(self.tree, self.stats, self.turns)
         self.expiry_log = ExpiryLog(reactor, backend, self.tree)
         self.backend = backend
+        self.feed = Feed(self, reactor)
         self.tree.history.read_stored = backend.read_stored
         self.serving = False
         #: The process is about to stop: it serves the connections that it has, opens no others, and is not ready.
@@ -105,15 +110,29 @@ class MemberState:
         password with it, to another client.
         """
         by_clock = (wall_ms() & (1 << 40) - 1) << 16
-        last = self.tree.session_numbers.get(self.config.member, 0)
+        last = self.tree.session_numbers.get(self.number, 0)
         self._last_session_number = max(self._last_session_number, last, by_clock - 1) + 1
-        return as_long(self.config.member << SESSION_NUMBER_BITS | self._last_session_number)
+        return as_long(self.number << SESSION_NUMBER_BITS | self._last_session_number)
 
     # ---- the way of a write
 
     def propose(self, command: bytes) -> bool:
         """Hand a command to the log. False when the log takes none for now, because the disk is full."""
         return self.backend.propose([command])
+
+    def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
+        """Propose a new session. False, and nothing done, if the log takes none or `limits.sessions` is reached.
+
+        `assigned(id)` is called before the command is applied. At a proxy that is later, and again after a change of
+        its upstream: the last id counts, and 0 says that the session was refused after all.
+        """
+        if len(self.sessions) >= self.limits.sessions:
+            return False
+        session_id = self.next_session_id()
+        if not self.propose(new_session(wall_ms(), session_id, attach, timeout_ms, None)):
+            return False
+        assigned(session_id)
+        return True
 
     def propose_ends(self, commands: list[bytes]) -> bool:
         """Propose to end sessions that were silent. False, and nothing done, if the log takes nothing for now.

@@ -88,10 +88,14 @@ class Pipeline:
         self._other_reads = 0  # answered in this pass, and not on the fast path
         self._outstanding_limit = member.limits.outstanding_per_connection
         self._outstanding_bytes_limit = member.limits.outstanding_bytes_per_connection
-        self._frame_bytes = member.limits.frame_bytes
-        self.kept_bytes_limit = max(HELD_BYTES_LIMIT, 4 + self._frame_bytes)
+        self.limit_frames(member.limits.frame_bytes)
         self._throttle = Throttle(member, self.serve)
         self._senders = {op: self._sender_of(answer) for op, answer in Answers(member).by_op.items()}
+
+    def limit_frames(self, frame_bytes: int) -> None:
+        """Take requests up to this size."""
+        self._frame_bytes = frame_bytes
+        self.kept_bytes_limit = max(HELD_BYTES_LIMIT, 4 + frame_bytes)
 
     # ---- the way in
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, SupportsBytes
 
 from twisted.logger import Logger
 
@@ -19,6 +19,7 @@ from znoded.server.membership import configured_roster
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers, Tls
+from znoded.zab_raft.peers.proxies import Proxies, ProxyDoor
 from znoded.zab_raft.replica.machine import CellMachine
 from znoded.zab_raft.replica.options import CellOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
@@ -53,7 +54,9 @@ def cell_options(config: Config) -> CellOptions:
     )
 
 
-def make_peers(config: Config, reactor: Any, identity: Identity, directory: str, handler: PeerHandler) -> Peers:
+def make_peers(
+    config: Config, reactor: Any, machine: CellMachine, identity: Identity, directory: str, handler: PeerHandler
+) -> Peers:
     """The connections to the other members that a configuration describes; a standalone member never opens them."""
     cell = config.cell
     if peer_port_is_open(config):
@@ -69,11 +72,12 @@ def make_peers(config: Config, reactor: Any, identity: Identity, directory: str,
         identity,
         directory,
         handler,
-        _secret(cell.secret_file) if cell.members and cell.secret_file else (cell.secret or "").encode(),
+        _cell_secret(config) if cell.members else b"",
         random.SystemRandom().random,
-        tls=_tls(cell.tls) if cell.members and cell.tls else None,
+        tls=peer_tls(cell.tls) if cell.members and cell.tls else None,
         snapshot_bytes_per_second=cell.snapshot_bytes_per_second,
         configured={each.number: Listing(each.peer, each.line) for each in configured_roster(config).members.values()},
+        proxy_door=proxy_door(config, machine.proxies) if cell.members else None,
     )
 
 
@@ -86,7 +90,8 @@ def peer_port_is_open(config: Config) -> bool:
     return place is not None and place.interface != LOCALHOST and not is_loopback(place.interface)
 
 
-def _tls(table: CellTlsConfig) -> Tls:
+def peer_tls(table: CellTlsConfig) -> Tls:
+    """Raises TlsFilesError."""
     context = ReloadingContext(settings_of(table))
     return Tls(
         server=context,
@@ -97,12 +102,28 @@ def _tls(table: CellTlsConfig) -> Tls:
     )
 
 
-def _secret(path: str) -> ReloadedSecret:
+def proxy_door(config: Config, proxies: Proxies) -> ProxyDoor:
+    """What a proxy has to show here."""
+    return ProxyDoor(proxies, proxy_secret(config), config.proxy.hosts)
+
+
+def proxy_secret(config: Config) -> SupportsBytes:
+    """What a proxy and its upstream prove to each other; empty if there is nothing."""
+    path = config.proxy.secret_file
+    return _secret(path, "proxy.secret_file") if path else _cell_secret(config)
+
+
+def _cell_secret(config: Config) -> SupportsBytes:
+    cell = config.cell
+    return _secret(cell.secret_file, "cell.secret_file") if cell.secret_file else (cell.secret or "").encode()
+
+
+def _secret(path: str, key: str) -> ReloadedSecret:
     def read() -> bytes:
         try:
             return read_secret(path)
         except ValueError as error:
-            raise ValueError(f"cell.secret_file must be {error}") from error
+            raise ValueError(f"{key} must be {error}") from error
 
     return ReloadedSecret([path], read)
 
@@ -111,4 +132,4 @@ def make_replica(
     config: Config, reactor: Any, machine: CellMachine, on_fatal: Callable[[BaseException], None]
 ) -> Replica:
     """The replica of this configuration, not started yet."""
-    return Replica(reactor, cell_options(config), machine, on_fatal, partial(make_peers, config, reactor))
+    return Replica(reactor, cell_options(config), machine, on_fatal, partial(make_peers, config, reactor, machine))

@@ -1,6 +1,7 @@
 """What a member keeps for tenants beside the tree: rates, watch counts, and the reports that members exchange.
 
-A report is a row for each tenant: its name, the reads and writes taken since the last report, and the watches.
+A report is a row for each tenant: its name, the reads and writes taken since the last report, and the watches. A row
+without a name has, in place of the reads, a number for the process that the rows after it are from.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ import struct
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.logger import Logger
 
@@ -21,6 +22,9 @@ from znoded.tree.acl import READ, Identities
 from znoded.tree.tenants.state import Tenant, Tenants
 from znoded.tree.tree import Tree
 from znoded.watches.table import Watches
+
+if TYPE_CHECKING:
+    from znoded.server.feed.feed import Feed
 
 log = Logger()
 
@@ -38,6 +42,7 @@ class Host(Protocol):
 
     tree: Tree
     backend: Backend
+    feed: Feed
     complaints: Complaints
     serving: bool
 
@@ -171,7 +176,7 @@ class Tenancy:
             if self.watches_here(tenant) + count > tenant.policy.max_watches:
                 tenant.quota_refusals += 1
                 return False
-            if not self._member.backend.standalone:
+            if not self._member.backend.standalone or self._member.feed.is_enabled:
                 self._watched.add(usage)
                 self._start()
         return True
@@ -214,26 +219,36 @@ class Tenancy:
             rows.append(encode_buffer(usage.name) + _ROW.pack(_taken(usage.reads), _taken(usage.writes), watches))
             if not watches:
                 self._watched.discard(usage)
-        if rows and not member.backend.standalone:
-            member.backend.tell_members(b"".join(rows))
+        if rows:
+            member.feed.share_usage(b"".join(rows))
         self.active -= {usage for usage in self.active if _is_full(usage.reads) and _is_full(usage.writes)}
 
     def reported(self, sender: int, report: bytes) -> None:
-        """Another member's report came."""
+        """The report of another member or of a proxy came."""
         tenants, now_ms = self._member.tree.tenants, self._member.monotonic_ms()
         reader = Reader(report)
         with suppress(JuteError):
             while tenants is not None and reader.remaining:
-                tenant = tenants.by_name.get(reader.buffer() or b"")
+                name = reader.buffer() or b""
                 reads, writes, watches = reader.unpack(_ROW)
-                if tenant is None:
+                if not name:
+                    sender = reads
+                if (tenant := tenants.by_name.get(name)) is None:
                     continue
                 usage = self.of(tenant)
+                if sender not in usage.elsewhere:  # each start of a proxy is a new sender
+                    fresh_ms = now_ms - WATCHES_FORGOTTEN_MS
+                    usage.elsewhere = {key: each for key, each in usage.elsewhere.items() if each[1] > fresh_ms}
                 usage.elsewhere[sender] = watches, now_ms
                 for bucket, count in ((usage.reads, reads), (usage.writes, writes)):
                     if bucket is not None and count:
                         bucket.level -= count
                         self.activate(usage)
+
+
+def from_sender(sender: int, report: bytes) -> bytes:
+    """A report that is passed on, with whom it is from, unless it says so itself."""
+    return encode_buffer(b"") + _ROW.pack(sender, 0, 0) + report
 
 
 def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:

@@ -68,7 +68,7 @@ class Words:
     def __init__(self, server: ServerView, allow: Collection[str]) -> None:
         self.server = server
         self.trace_mask = DEFAULT_TRACE_MASK
-        self._allowed = frozenset(word.encode() for word in (*allow, "srvr"))
+        self.allow(allow)
         self._always: dict[bytes, Callable[[], str]] = {
             b"ruok": lambda: "imok",
             b"isro": self._isro,
@@ -92,6 +92,10 @@ class Words:
             b"wchs": self._wchs,
         }
         self._known = {*self._always, *self._serving, b"stmk"}
+
+    def allow(self, words: Collection[str]) -> None:
+        """Answer these from now on."""
+        self._allowed = frozenset(word.encode() for word in (*words, "srvr"))
 
     def is_word(self, first_bytes: bytes) -> bool:
         """Whether the first four bytes of a connection are a word, and not the length of a frame."""

@@ -15,6 +15,7 @@ from znoded.jute.primitives import JuteError, Reader, encode_int, encode_strings
 from znoded.jute.records import ACL_VECTOR, PathWatchRequest
 from znoded.tree.acl import ADMIN, OPEN_ACL, READ, Identities, allowed, redacted, shown_user
 from znoded.tree.pulse import paced
+from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import stat_of
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def get_data(tree: Tree, path: bytes, identities: Identities) -> Reply:
         return ErrorCode.NO_NODE, b""
     if not allowed(tree.acls.get(path), READ, identities):
         return ErrorCode.NO_AUTH, b""
-    return ErrorCode.OK, node
+    return ErrorCode.OK, (tree.shown_config or node) if path == CONFIG else node
 
 
 def exists(tree: Tree, path: bytes, identities: Identities) -> Reply:

@@ -23,6 +23,8 @@ MEMBER_BITS = 8
 MARK_BITS = 24
 #: The low bits of a session id, which count; the byte above them is the member's number.
 SESSION_NUMBER_BITS = 56
+#: Stands for the member in the attach of a connection to a proxy. No member has this number.
+AT_A_PROXY = 255
 
 
 class Session:
@@ -77,6 +79,11 @@ def next_attach(attach: int, member: int, mark: int) -> int:
 def attach_member(attach: int) -> int:
     """The member that the connection came to."""
     return attach & (1 << MEMBER_BITS) - 1
+
+
+def attach_mark(attach: int) -> int:
+    """The mark of the process that the connection came to."""
+    return attach >> MEMBER_BITS & (1 << MARK_BITS) - 1
 
 
 def session_password(cell_secret: bytes, session_id: int) -> bytes:

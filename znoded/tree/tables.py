@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 NODES, CREATED, ACLS, KINDS = b"nodes", b"created", b"acls", b"kinds"
 SESSIONS, META = b"sessions", b"meta"
+HISTORY_OLDEST = b"history_oldest"
 
 #: Keys and their new values, None for what is deleted.
 Changed: TypeAlias = dict[bytes, bytes | None]
@@ -45,12 +46,12 @@ Changes: TypeAlias = Mapping[bytes, Mapping[bytes, bytes | None]]
 ReadTable: TypeAlias = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 V = TypeVar("V")
 
-_SESSION = struct.Struct(">iqq")
+SESSION = struct.Struct(">iqq")
 _SESSION_NUMBER = struct.Struct(">Bq")
 #: The limit in force and the default.
 _KEYSPACE = struct.Struct(">qq")
 #: Keys of `meta` that may differ between members with the same state. The zxid at a given index implies the base.
-_NOT_COMPARED = (b"history_oldest", b"base", b"jumps")
+_NOT_COMPARED = (HISTORY_OLDEST, b"base", b"jumps")
 
 
 class Dirty:
@@ -72,7 +73,7 @@ class Dirty:
 
 def take_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
     """The new values of everything in `dirty`, the history that is not stored yet, and `meta`."""
-    return {**_state_changes(tree, dirty), **tree.history.take(tree.time_ms), META: _meta(tree)}
+    return {**_state_changes(tree, dirty), **tree.history.take(tree.time_ms), META: meta_of(tree)}
 
 
 def take_everything(tree: Tree) -> dict[bytes, Changed]:
@@ -93,7 +94,9 @@ def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
     """
     changes = _state_changes(tree, tree.dirty)
     changes[NODES] = dict(changes[NODES])
-    meta = sorted((key, value) for key, value in _meta(tree).items() if value is not None and key not in _NOT_COMPARED)
+    meta = sorted(
+        (key, value) for key, value in meta_of(tree).items() if value is not None and key not in _NOT_COMPARED
+    )
     return changes, b"".join(encode_buffer(key) + encode_buffer(value) for key, value in meta)
 
 
@@ -109,14 +112,15 @@ def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
     }
 
 
-def _meta(tree: Tree) -> Changed:
+def meta_of(tree: Tree) -> Changed:
+    """The table `meta`."""
     return {
         b"zxid": LONG.pack(tree.zxid),
         b"term": LONG.pack(tree.term),
         b"cell_secret": tree.cell_secret,
         b"options": tree.options.encode(),
         b"session_numbers": _encode_numbers(tree.session_numbers),
-        b"history_oldest": LONG.pack(tree.history.oldest),
+        HISTORY_OLDEST: LONG.pack(tree.history.oldest),
         b"roster": tree.roster,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
@@ -189,7 +193,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.kinds = {path: LONG.unpack(value)[0] for path, value in read_table(KINDS)}
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
-    tree.history.load(read_table, LONG.unpack(meta[b"history_oldest"])[0])
+    tree.history.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
     tree.history.acl_changed(tree.zxid)  # maybe
     tree.dirty = Dirty()
     tree.dirty_bytes = 0
@@ -239,10 +243,10 @@ def _encode_session(session: Session | None) -> bytes | None:
     if session is None:
         return None
     fields = session.timeout_ms, session.attach, session.sequence
-    return _SESSION.pack(*fields) + session.password
+    return SESSION.pack(*fields) + session.password
 
 
 def _decode_session(item: tuple[bytes, bytes]) -> Session:
     key, value = item
-    timeout_ms, attach, sequence = _SESSION.unpack_from(value)
-    return Session(LONG.unpack(key)[0], timeout_ms, value[_SESSION.size :], attach, sequence)
+    timeout_ms, attach, sequence = SESSION.unpack_from(value)
+    return Session(LONG.unpack(key)[0], timeout_ms, value[SESSION.size :], attach, sequence)

@@ -95,6 +95,8 @@ class Tree:
         self.receipts: dict[int, int] = {}
         #: Called from loops that can take long (see `pulse`).
         self.pulse: Callable[[], None] = no_pulse
+        #: What clients are shown of CONFIG in place of the znode, at a proxy; not replicated.
+        self.shown_config: bytes | None = None
         #: By the key of another limit, the writes that this process saw refused for it; not replicated.
         self.refusals: Counter[str] = Counter()
         self.history = History(self, options.history_bytes, options.history_retention_ms)
@@ -321,6 +323,12 @@ class Tree:
         dirty, self.dirty = self.dirty, tables.Dirty()
         self.dirty_bytes = 0
         return tables.take_changes(self, dirty)
+
+    def take_history(self) -> dict[bytes, tables.Changed]:
+        """For a tree without a checkpoint: what `take_changes` gives of the history. Other changes are forgotten."""
+        self.dirty = tables.Dirty()
+        self.dirty_bytes = 0
+        return self.history.take(self.time_ms)
 
     def restore_changes(self, changes: tables.Changes) -> None:
         """What was taken could not be stored: it belongs to the next checkpoint, with the values it has by then."""

@@ -47,7 +47,7 @@ def test_members_with_their_own_certificates_connect(loop, secured):
     connect(loop, secured(1), secured(2))
 
 
-@pytest.mark.parametrize("purpose", Purpose)
+@pytest.mark.parametrize("purpose", [Purpose.FRAMES, Purpose.SNAPSHOT, Purpose.ENTER])
 def test_another_certificate_of_the_ca_is_refused_both_ways(loop, secured, tmp_path, purpose):
     first, stranger = secured(1), secured(2, stranger=True)
     introduce(first, stranger)

@@ -19,6 +19,7 @@ from znoded.tree.history.segment import (
     BLOCKS,
     BLOCKS_MOST,
     CHANGED,
+    CHECKSUM_BYTES,
     DIRECTORIES,
     OF_CHILDREN,
     SEGMENTS,
@@ -283,6 +284,15 @@ class HistoryLog:
             DIRECTORIES: {sealed.segment.key: sealed.directory for sealed in self._sealed} | dropped,
             SEGMENTS: {sealed.segment.key: sealed.segment.encode() for sealed in self._sealed} | dropped,
         }
+
+    def kept(self) -> tuple[list[Segment], list[tuple[bytes, bytes | memoryview]]]:
+        """The stored segments, and the later blocks as the tail's table would hold them. Nothing counts as taken."""
+        blocks: list[tuple[bytes, bytes | memoryview]] = [
+            (block.key, memoryview(block.checksummed)[CHECKSUM_BYTES:]) for block in self._tail
+        ]
+        if self._newest:
+            blocks += [(key, block.pack()) for key, block in self._newest_blocks()]
+        return list(self._stored), blocks
 
     def restore(self) -> None:
         """What was taken the last time could not be stored, or not all of it."""

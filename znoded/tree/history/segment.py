@@ -39,6 +39,7 @@ ABSENT, CHANGED, OF_CHILDREN = b"-+."
 
 _KEY = struct.Struct(">qI")
 _CHECKSUM = struct.Struct(">I")
+CHECKSUM_BYTES = _CHECKSUM.size
 _FIGURES = struct.Struct(">qqq")
 
 

@@ -10,7 +10,7 @@ from twisted.internet.protocol import ServerFactory
 
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import Gate
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, verdict
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, verdict
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
 #: Connections whose handshake is not done, in all.
@@ -46,14 +46,18 @@ class Incoming(PeerConnection):
     def shake(self, payload: bytes) -> None:
         gate = self._acceptor.gate
         if self._accepting is None:
-            nonce = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES))
-            self._accepting = Accepting(gate.identity, gate.secret, nonce)
+            nonce, door = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES)), gate.proxy_door
+            self._accepting = Accepting(gate.identity, gate.secret, nonce, door and bytes(door.secret))
             self.hello = self._accepting.greeted(payload)
             self.say(self._accepting.reply)
             return
         self._accepting.proven(payload)
-        why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
-        if why := why or gate.why_not_dialler(self.hello):
+        if self.hello.purpose is Purpose.PROXY:
+            why = gate.why_not_proxy(self.transport)
+        else:
+            why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
+            why = why or gate.why_not_dialler(self.hello)
+        if why:
             raise Mistrusted(why)
         self._accepted = True
         self._acceptor.known(self)
@@ -61,7 +65,10 @@ class Incoming(PeerConnection):
         self._acceptor.guests.accepted(self, self.hello)
 
     def refused(self, reason: str) -> None:
-        where = f"member {self.hello.identity.number} at {self.where}" if self._accepted else self.where
+        where = self.where
+        if self._accepted:
+            who = "a proxy" if self.hello.purpose is Purpose.PROXY else f"member {self.hello.identity.number}"
+            where = f"{who} at {where}"
         self._acceptor.refusals.add(self.host, where, reason)
 
     def ended(self, by_other: bool, why: str) -> None:

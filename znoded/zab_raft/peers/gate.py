@@ -10,6 +10,7 @@ from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.proxies import ProxyDoor
 
 #: How the reason ends why a blank member, which asks for its cell itself, is refused where a member belongs.
 NOT_IN_A_CELL_YET = "is not in a cell yet"
@@ -43,6 +44,7 @@ class Gate:
         self.highest_id = 0
         self.levels = Levels()
         self.pinning = Pinning({})
+        self.proxy_door: ProxyDoor | None = None
         self.on_abandoned: Callable[[str], None] = lambda reason: None
         self.on_added_again: Callable[[], None] = lambda: None
         self._incarnations = incarnations
@@ -62,6 +64,12 @@ class Gate:
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
             return ""
         return self.pinning.why_not(self.identity, other, transport, incoming=incoming)
+
+    def why_not_proxy(self, transport: Any) -> str:
+        """Why a proxy that has proven its secret is not accepted; empty if it is."""
+        if self.proxy_door is None:
+            return "this member takes no proxies"
+        return self.pinning.why_not_proxy(self.identity, transport, self.proxy_door.hosts)
 
     def why_not_dialler(self, hello: Hello) -> str:
         """Why a dialler is not accepted; empty if it is."""

@@ -45,6 +45,8 @@ class Purpose(IntEnum):
     SNAPSHOT = 2
     #: A blank member asks for its cell.
     ENTER = 3
+    #: A proxy follows the committed commands. It has no identity, and dials whoever is at an address.
+    PROXY = 4
 
 
 class Refused(Exception):
@@ -116,14 +118,18 @@ class Dialling:
 class Accepting:
     """The acceptor's side of one handshake. Its payloads are `reply`, then a verdict."""
 
-    def __init__(self, identity: Identity, secret: bytes, nonce: bytes) -> None:
+    def __init__(self, identity: Identity, secret: bytes, nonce: bytes, proxy_secret: bytes | None = None) -> None:
+        """A proxy has to prove `proxy_secret`, if there is one."""
         self._said = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
         self._secret = secret
+        self._proxy_secret = proxy_secret
 
     def greeted(self, payload: bytes) -> Hello:
         """What the dialler claims; `reply` is set. Raises JuteError, Mistrusted, or Refused."""
         _raise_refusal(payload)
         hello = Hello.decode(payload)
+        if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
+            self._secret = self._proxy_secret
         self._transcript = _transcript(payload, self._said)
         self.reply = self._said + _proof(self._secret, b"acceptor", self._transcript)
         return hello

@@ -41,3 +41,7 @@ class Identity:
     @property
     def blank(self) -> bool:
         return self.cell == NO_CELL
+
+
+#: Who a proxy is, and whoever listens for proxies alone.
+NOBODY = Identity(NO_CELL, 0, NO_RAFT_ID, bytes(INCARNATION_BYTES))

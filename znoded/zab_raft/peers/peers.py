@@ -44,6 +44,7 @@ from znoded.zab_raft.peers.join import Entering
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.own_line import QUESTION, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.proxies import ProxyDoor
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 from znoded.zab_raft.peers.snapshot_receive import SnapshotReceiver
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream
@@ -138,6 +139,7 @@ class Peers:
         random_bytes: Callable[[int], bytes] = os.urandom,
         connect: Connect | None = None,
         configured: Mapping[int, Listing] | None = None,
+        proxy_door: ProxyDoor | None = None,
     ) -> None:
         """`listen` is the Twisted endpoint of the peer port, `address` ("host:port") where the others reach it.
 
@@ -159,6 +161,7 @@ class Peers:
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
         self._gate = Gate(identity, address, secret, Incarnations(directory))
+        self._gate.proxy_door = proxy_door
         self._gate.on_abandoned = lambda reason: self._reactor.callLater(0, self._abandoned, reason)
         self._gate.on_added_again = lambda: self._reactor.callLater(0, self._added_again)
         if tls is not None:
@@ -334,6 +337,9 @@ class Peers:
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
         """Guests: a connection whose handshake is done."""
+        if hello.purpose is Purpose.PROXY and self._gate.proxy_door:
+            self._gate.proxy_door.proxies.accepted(connection)
+            return
         self._connections.add(connection)
         if hello.purpose is Purpose.FRAMES:
             self._accept_frames(connection, hello)
@@ -344,6 +350,9 @@ class Peers:
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
         """Guests: a connection that was accepted is closed."""
+        if connection.hello.purpose is Purpose.PROXY and self._gate.proxy_door:
+            self._gate.proxy_door.proxies.gone(connection)
+            return
         self._connections.discard(connection)
         if receiver := self._receivers.pop(connection, None):
             receiver.stop()

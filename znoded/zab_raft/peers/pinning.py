@@ -6,7 +6,7 @@ the membership while a member moves. The address that a peer announces, or conne
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from twisted.logger import Logger
@@ -18,6 +18,7 @@ from znoded.zab_raft.peers.identity import Identity, is_pinned
 SETTING = "cell.tls.verify_hosts"
 SHOWN_NAMES_CHARACTERS = 100
 WARNINGS_LIMIT = 256
+MALFORMED = "no host, since it is malformed"
 
 log = Logger()
 
@@ -71,6 +72,27 @@ class Pinning:
         self._warn(why)
         return ""
 
+    def why_not_proxy(self, own: Identity, transport: Any, hosts: Collection[str]) -> str:
+        """Why a connection is not taken for a proxy: it sees all data, so not every certificate of the CA will do."""
+        shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
+        if shown is None or self._verify is False or not self._incoming:
+            return ""
+        if self._verify is None and not (own.blank or is_pinned(own.cell)):
+            return ""
+        numbers = {*self._membership, *self._configured}
+        names = _names_if_not_for(shown, [*hosts, *(host for number in numbers for host in self._hosts(number))])
+        if not names or self._is_shared(shown, transport.getHandle().get_certificate(), own.number):
+            return ""
+        return f"the certificate of the proxy is for {names}; list one of its names in proxy.hosts"
+
+    def why_not_upstream(self, host: str, transport: Any) -> str:
+        """At a proxy: why whoever answered at `host` is not taken for its upstream."""
+        shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
+        names = "" if shown is None or self._verify is False else _names_if_not_for(shown, [host])
+        if not names or (self._verify is None and self._is_shared(shown, transport.getHandle().get_certificate(), 0)):
+            return ""
+        return f"its certificate is for {names}, not for {host} ({SETTING})"
+
     def _warn(self, why: str) -> None:
         if why not in self._warned and len(self._warned) < WARNINGS_LIMIT:
             self._warned.add(why)
@@ -100,11 +122,18 @@ class Pinning:
                 f"member {own_number} knows no host of member {number} to check its certificate against; if this "
                 f"lasts, list member {number} in the configuration file of member {own_number}"
             )
-        try:
-            certificate = shown.to_cryptography()
-            if any(names_host(certificate, host) for host in hosts):
-                return ""
-            names = printable(", ".join(host_names(certificate))[:SHOWN_NAMES_CHARACTERS]) or "no host"
-        except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
-            return f"the certificate of member {number} is malformed"
+        names = _names_if_not_for(shown, hosts)
+        if names in ("", MALFORMED):
+            return names and f"the certificate of member {number} is malformed"
         return f"the certificate of member {number} is for {names}, not for its host {' or '.join(hosts)} ({SETTING})"
+
+
+def _names_if_not_for(shown: Any, hosts: Collection[str]) -> str:
+    """What a certificate is for, in words; empty if that is one of `hosts`."""
+    try:
+        certificate = shown.to_cryptography()
+        if any(names_host(certificate, host) for host in hosts):
+            return ""
+        return printable(", ".join(host_names(certificate))[:SHOWN_NAMES_CHARACTERS]) or "no host"
+    except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
+        return MALFORMED

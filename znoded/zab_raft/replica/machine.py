@@ -7,6 +7,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from znoded.zab_raft.core.conf_change import ConfChange
+from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.members import Roster
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.directory import Origin
@@ -75,6 +76,10 @@ class CellMachine(StateMachine, Protocol):
     @property
     def level(self) -> int:
         """The feature level as of the last applied command."""
+
+    @property
+    def proxies(self) -> Proxies:
+        """Who takes the proxies that dial the peer port."""
 
     @property
     def stamp_bytes(self) -> int:

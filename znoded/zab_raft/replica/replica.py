@@ -63,6 +63,11 @@ class Replica(Driver):
         return "observer" if self._node.id in self._node.configuration.learners else "follower"
 
     @property
+    def cluster_id(self) -> str:
+        """In hexadecimal. A restore or a recovery makes a new one."""
+        return self.directory.meta.cell
+
+    @property
     def term(self) -> int:
         return self._node.term if self._node else 0
 

@@ -1,0 +1,51 @@
+"""The configuration of a proxy: a member's keys with other defaults, of which it inherits some from its cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from znoded.config.loading import ConfigError, parse, read_toml
+from znoded.config.schema import MIB, Config
+from znoded.config.values import Problem
+
+DEFAULTS: Mapping[str, object] = {
+    "limits.connections": 0,  # the open file limit decides
+    "client.drain_ms": 10_000,
+    "history.bytes": 64 * MIB,  # all of it is in memory
+}
+#: What only a member uses, or what the leader decides for the whole cluster.
+IGNORED = (
+    "member", "data_dir", "log", "backup", "migrate", "tree", "cell.listen", "cell.dynamic_file", "cell.log_tail_bytes",
+    "cell.snapshot_bytes_per_second", "limits.keyspace_bytes", "limits.children_bytes", "limits.acl_entries",
+)  # fmt: skip
+
+
+class ProxyFile(NamedTuple):
+    """`own_keys` are the dotted keys that the file or the command line sets; `notes` are for the operator."""
+
+    config: Config
+    own_keys: frozenset[str]
+    notes: list[str]
+
+
+def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
+    """Read a proxy's TOML file, if it has one; `overrides` win over it. Raises ConfigError."""
+    table = read_toml(path) if path else {}
+    source = path or "the command line"
+    own_keys = frozenset((*_dotted(table), *overrides))
+    defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
+    config = parse(table, {**defaults, **overrides}, source=source)
+    if not config.is_proxy:
+        advice = "is missing: give the peer addresses of the members there, or with --upstream HOST:PORT,HOST:PORT"
+        raise ConfigError(source, [Problem("proxy.upstream", advice)])
+    ignored = [key for key in IGNORED if key in own_keys]
+    notes = [f"a proxy ignores these settings of members: {', '.join(ignored)}"] if ignored else []
+    return ProxyFile(config, own_keys, notes)
+
+
+def _dotted(table: Mapping[str, object]) -> Iterator[str]:
+    for name, value in table.items():
+        yield name
+        if isinstance(value, dict):
+            yield from (f"{name}.{inner}" for inner in value)

@@ -1,0 +1,120 @@
+"""A proxy's connection to one upstream, from the dial to its WELCOME."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol, SupportsBytes
+
+from twisted.internet.interfaces import IAddress
+from twisted.internet.protocol import Factory
+
+from znoded.config import Config
+from znoded.jute.primitives import JuteError, Reader
+from znoded.server.feed import wire
+from znoded.server.feed.wire import Kind, Welcome
+from znoded.server.replication import peer_tls, proxy_secret
+from znoded.zab_raft.peers.connection import PeerConnection
+from znoded.zab_raft.peers.dialler import Connect, connector
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose
+from znoded.zab_raft.peers.identity import NOBODY
+from znoded.zab_raft.peers.levels import Levels
+from znoded.zab_raft.peers.pinning import Pinning
+
+#: What waits to be sent. Proposals have a window of their own, which is far smaller.
+QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
+HANDSHAKE_ENDED = "it closed the connection during the handshake; is this a peer port, of znoded 0.3 or later?"
+WRONG_SECRET = "the secrets differ: a proxy needs the proxy.secret_file of its upstream, or else its cell.secret_file"
+
+
+class Route(NamedTuple):
+    """How upstreams are reached, and what is shown to them and asked of them."""
+
+    connect: Connect
+    secret: SupportsBytes = b""
+    pinning: Pinning = Pinning({})
+
+
+def route_of(config: Config, reactor: Any) -> Route:
+    """Over TCP, with the TLS and the secret of the configuration. Raises TlsFilesError."""
+    tls = config.cell.tls
+    connect = connector(reactor, peer_tls(tls).client if tls else None)
+    return Route(connect, proxy_secret(config), Pinning({}, tls.verify_hosts if tls else False))
+
+
+class LinkEvents(Protocol):
+    def welcomed(self, link: Link) -> None:
+        """The upstream has confirmed a read, and `link.welcome` is set."""
+
+    def lost(self, link: Link, why: str) -> None:
+        """The connection is closed."""
+
+
+class Link(PeerConnection):
+    """Frames after the WELCOME go to `on_frame`, which may raise JuteError."""
+
+    def __init__(self, reactor: Any, route: Route, address: str, events: LinkEvents) -> None:
+        super().__init__(reactor)
+        self.address = address
+        self.welcome: Welcome | None = None
+        self.welcomed_s = 0.0
+        self.on_frame: Callable[[int, Reader], None] = _unexpected
+        self._route = route
+        self._events = events
+        self._has_proof = self._is_open = False
+        self._why = ""
+
+    def connectionMade(self) -> None:
+        super().connectionMade()
+        hello = Hello(Purpose.PROXY, NOBODY, 0, "", Levels().in_nonce(os.urandom(NONCE_BYTES)))
+        self._handshake = Dialling(hello, bytes(self._route.secret))
+        self.say(self._handshake.hello)
+
+    def shake(self, payload: bytes) -> None:
+        if self._has_proof:
+            self._handshake.judged(payload)
+            self._is_open = True
+            self.open(QUEUE_BYTES, wire.FRAME_BYTES_LIMIT, self._received)
+            return
+        try:
+            self._handshake.replied(payload)
+        except Mistrusted as error:
+            raise Mistrusted(WRONG_SECRET if "secret" in str(error) else str(error)) from error
+        if why := self._route.pinning.why_not_upstream(self.address.rpartition(":")[0], self.transport):
+            raise Mistrusted(why)
+        self._has_proof = True
+        self.say(self._handshake.proof)
+
+    def refused(self, reason: str) -> None:
+        self._why = reason
+
+    def ended(self, by_other: bool, why: str) -> None:
+        if by_other and not self._is_open:
+            why = f"{HANDSHAKE_ENDED} ({why})"
+        self._events.lost(self, self._why or why)
+
+    def _received(self, payload: bytes) -> None:
+        kind, reader = wire.decode(payload)
+        if kind == Kind.CLOSE:
+            self.refuse(wire.rest(reader)[: wire.TEXT_CHARACTERS_MOST].decode(errors="replace"))
+        elif kind == Kind.WELCOME and self.welcome is None:
+            self.welcome, self.welcomed_s = wire.decode_welcome(reader), self._reactor.seconds()
+            self._events.welcomed(self)
+        else:
+            self.on_frame(kind, reader)
+
+
+def _unexpected(kind: int, reader: Reader) -> None:
+    raise JuteError(f"a frame of kind {kind} came before the subscription")
+
+
+class LinkFactory(Factory):
+    """Makes the one link of a dial."""
+
+    noisy = False
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+
+    def buildProtocol(self, addr: IAddress | None) -> Link:
+        return self._link

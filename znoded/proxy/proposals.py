@@ -1,0 +1,123 @@
+"""What was proposed at a proxy and is not applied yet. Each new upstream gets all of it again, in order.
+
+That does no harm: the tree refuses a command whose sequence or attach it has seen.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from itertools import groupby
+from operator import itemgetter
+from typing import NamedTuple
+
+from znoded.jute.primitives import LONG
+from znoded.server.feed import wire
+from znoded.server.feed.wire import Kind
+
+#: An upstream has about so much that is not applied yet, so that reports and reads do not wait behind more.
+WINDOW_BYTES = 8 << 20
+#: Session id, attach and sequence: they stay when a member sets the time, and when the leader decides a reconfig.
+#: Receipts have none, so that one may be taken for another and get lost, as they may anyway.
+_KEY = slice(8, 32)
+
+
+class _Opening(NamedTuple):
+    attach: int
+    timeout_ms: int
+    assigned: Callable[[int], None]
+
+
+class Proposals:
+    """Commands, and requests for new sessions, whose ids only a member can assign."""
+
+    def __init__(self) -> None:
+        self._attaches: deque[tuple[Kind, bytes]] = deque()
+        self._waiting: deque[tuple[Kind, bytes]] = deque()
+        self._given: dict[bytes, tuple[Kind, bytes]] = {}
+        self._given_bytes = 0
+        self.size_bytes = 0
+        self._openings: dict[int, _Opening] = {}
+        self._unasked: list[int] = []
+        #: The key of each createSession that an upstream has proposed -> the number of the request.
+        self._assigned: dict[bytes, int] = {}
+        self._request_count = 0
+
+    def __len__(self) -> int:
+        return len(self._attaches) + len(self._waiting) + len(self._given) + len(self._openings)
+
+    @property
+    def has_more(self) -> bool:
+        """Whether `take` would give something."""
+        return bool(self._attaches or self._unasked or (self._waiting and self._given_bytes < WINDOW_BYTES))
+
+    def add(self, kind: Kind, commands: list[bytes]) -> None:
+        """An attach goes ahead of writes that wait: its session may be about to expire."""
+        (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, command) for command in commands])
+        self.size_bytes += sum(map(len, commands))
+
+    def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
+        """See `MemberState.open_session`."""
+        self._request_count += 1
+        self._openings[self._request_count] = _Opening(attach, timeout_ms, assigned)
+        self._unasked.append(self._request_count)
+
+    def take(self) -> Iterator[bytes]:
+        """The frames for what the upstream was not given yet, as far as the window allows."""
+        taken = []
+        while self._attaches or (self._waiting and self._given_bytes < WINDOW_BYTES):
+            proposal = (self._attaches or self._waiting).popleft()
+            key = proposal[1][_KEY]
+            if key in self._given:
+                self._forget(key)
+            self._given[key] = proposal
+            self._given_bytes += len(proposal[1])
+            taken.append(proposal)
+        for kind, run in groupby(taken, itemgetter(0)):
+            for chunk in wire.chunks([command for _, command in run]):
+                yield wire.encode_list(kind, chunk)
+        unasked, self._unasked = self._unasked, []
+        for request in unasked:
+            attach, timeout_ms, _ = self._openings[request]
+            yield wire.encode(Kind.OPEN, wire.OPEN.pack(request, attach, timeout_ms))
+
+    def assigned(self, request: int, session_id: int) -> None:
+        """The answer to an OPEN frame."""
+        opening = self._openings.get(request)
+        if opening is None:
+            return
+        if session_id:
+            self._assigned[LONG.pack(session_id) + LONG.pack(opening.attach) + LONG.pack(0)] = request
+        else:
+            del self._openings[request]
+        opening.assigned(session_id)
+
+    def applied(self, commands: list[bytes]) -> None:
+        """These were applied, wherever they were proposed."""
+        given, assigned = self._given, self._assigned
+        if given or assigned:
+            for key in map(itemgetter(_KEY), commands):
+                if key in given:
+                    self._forget(key)
+                elif key in assigned:
+                    self._openings.pop(assigned.pop(key), None)
+
+    def give_again(self) -> None:
+        """There is a new upstream, and all that it had committed is applied here."""
+        for proposal in reversed(self._given.values()):
+            (self._attaches if proposal[0] is Kind.ATTACH else self._waiting).appendleft(proposal)
+        self._given.clear()
+        self._given_bytes = 0
+        self._assigned.clear()
+        self._unasked = list(self._openings)
+
+    def drop_all(self) -> None:
+        """The state was replaced, and the connections that waited are closed."""
+        for each in self._attaches, self._waiting, self._given, self._openings, self._unasked, self._assigned:
+            each.clear()
+        self._given_bytes = self.size_bytes = 0
+
+    def _forget(self, key: bytes) -> None:
+        size_bytes = len(self._given.pop(key)[1])
+        self._given_bytes -= size_bytes
+        self.size_bytes -= size_bytes

@@ -1,0 +1,128 @@
+"""A proxy: the front end on an `Upstream`. It has no disk, no vote and no entry in the membership."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+
+from znoded import __version__
+from znoded.config import Config
+from znoded.config.inherited import inherit
+from znoded.proxy.figures import ProxyFigures
+from znoded.proxy.link import Route, route_of
+from znoded.proxy.upstream import Upstream
+from znoded.server.auditor import Auditor
+from znoded.server.feed.wire import ProxyStatus
+from znoded.server.front_end import DRAINING, FrontEnd
+from znoded.server.leader_monitor import LEADERLESS_TIMEOUT_SHARE
+from znoded.server.readiness import PATIENCE_S, Readiness
+from znoded.status.four_letter_words import Words
+from znoded.tree.reconfig import CONFIG
+
+log = Logger()
+
+
+class Proxy(FrontEnd):
+    """`start` fires once it has a current copy of the tree; until then it answers four-letter words only."""
+
+    def __init__(
+        self,
+        config: Config,
+        reactor: Any,
+        own_keys: Collection[str] = (),
+        route: Route | None = None,
+        make_upstream: Callable[..., Upstream] = Upstream,
+    ) -> None:
+        """`own_keys` are not inherited from the cluster. `route` is by default that of the configuration."""
+        self.upstream = make_upstream(config, reactor, self, self._fatal, route or route_of(config, reactor))
+        super().__init__(config, reactor, self.upstream)
+        self._own_config, self._own_keys = config, own_keys
+        self._host_name = socket.gethostname()
+        # As at a standalone server: Curator would connect to the members that the real one lists.
+        self.tree.shown_config = self.tree.nodes[CONFIG]
+        self.figures = ProxyFigures(self)
+        self.words = Words(self.figures, config.words.allow)
+        self._readiness = Readiness(reactor, self.upstream.confirm_reads, self._missing)
+        #: Called when the client ports are open, which may be long before there is an upstream.
+        self.on_listening: Callable[[], None] = lambda: None
+
+    def _open(self) -> Deferred[None]:
+        return super()._open().addCallback(lambda _none: self.on_listening())
+
+    # ---- what operators are told
+
+    @property
+    def name(self) -> str:
+        return self.config.proxy.name or self.address
+
+    @property
+    def address(self) -> str:
+        """Where clients reach it, as far as it knows."""
+        return f"{self._host_name}:{max(self.figures.client_port, self.figures.secure_client_port)}"
+
+    def statuses(self) -> list[ProxyStatus]:
+        """Of this proxy, and of those below it."""
+        own = ProxyStatus(self.name, self.address, __version__, len(self.admission), self.upstream.lag_ms, "")
+        return [own, *(each._replace(via=each.via or own.name) for each in self.feed.proxies())]
+
+    def look_at_readiness(self) -> Deferred[str]:
+        """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
+        if self.is_draining:
+            return succeed(DRAINING)
+        if self.turns_clients_away:
+            return succeed(self._missing())
+        return self._readiness.look()
+
+    def _missing(self) -> str:
+        if self.upstream.fault:
+            return self.upstream.fault
+        if not self.serving:
+            return "the proxy is starting or stopping"
+        if self.lacks_link:
+            return "the cluster does not follow ZooKeeper just now; znoded migrate status says why"
+        return f"upstream {self.upstream.address} confirmed no read within {int(PATIENCE_S * 1000)} ms"
+
+    def _log_start(self) -> None:
+        log.info(
+            "Proxy {name} serves cluster {cluster}: {nodes} znodes, {sessions} sessions",
+            name=self.name,
+            cluster=self.upstream.cluster_id,
+            nodes=len(self.tree.nodes),
+            sessions=len(self.sessions),
+        )
+
+    # ---- what the back end calls
+
+    def inherit(self, settings: Mapping[str, Any]) -> None:
+        """Put the settings of an upstream in force, for new requests and connections. Raises ConfigError."""
+        config = inherit(self._own_config, self._own_keys, settings)
+        if config.audit.enabled and self.delivery.auditor is None:
+            self.config = config
+            self.delivery.auditor = Auditor(self)
+        self.words.allow(config.words.allow)
+        self.config = self.upstream.config = config
+        self.limits = config.limits
+        self.pipeline.limit_frames(config.limits.frame_bytes)
+
+    # ---- sessions
+
+    def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
+        return self.upstream.open_session(attach, timeout_ms, assigned)
+
+    def _tick(self) -> None:
+        """A client leaves while it has half of its timeout left, whether this proxy is cut off or only lags."""
+        super()._tick()
+        age_ms = self.upstream.leader_silent_ms
+        if age_ms > self.config.cell.election_ms:
+            shortest_ms = age_ms / LEADERLESS_TIMEOUT_SHARE
+            self.abort_clients(lambda each: each.live is not None and each.live.timeout_ms < shortest_ms)
+
+    def stop(self) -> Any:
+        """The leader learns who was heard last, so that each client has its whole timeout to move."""
+        if self.serving:
+            self._tick()
+        return super().stop()

@@ -1,0 +1,130 @@
+"""The search for an upstream: dials the addresses one after the other, without waiting for those that hang."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from znoded.net.rate_limited_log import printable
+from znoded.proxy.link import Link, LinkFactory, Route
+
+log = Logger()
+
+#: An address that failed is left alone for this long, doubled with each failure in a row.
+RETRY_S_LEAST = 0.05
+RETRY_S_MOST = 1.0
+#: An upstream that was welcome and not chosen is given up after this time.
+SPARE_S = 1.0
+#: The same reason is logged for an address once in this time.
+LOG_AGAIN_S = 60.0
+
+
+class Search:
+    """Keeps the links that are not in use. `on_welcome()` is called when there is one more in `candidates`.
+
+    `on_lost(link, why)` is called for a link that was `take`n.
+    """
+
+    def __init__(
+        self,
+        reactor: Any,
+        route: Route,
+        addresses: Sequence[str],
+        on_welcome: Callable[[], None],
+        on_lost: Callable[[Link, str], None],
+    ) -> None:
+        """The addresses are tried in the order given."""
+        self._reactor = reactor
+        self._route = route
+        self._turns = list(addresses)
+        self._on_welcome = on_welcome
+        self._on_lost = on_lost
+        self._links: dict[str, Link] = {}
+        self._dialling: dict[Link, Deferred[Any]] = {}
+        self._retry: dict[str, tuple[float, float]] = {}  # when, and after how long
+        self._logged: dict[str, tuple[str, float]] = {}
+        #: By address: why it failed last, and the cluster that it welcomed this proxy to last.
+        self.failures: dict[str, str] = {}
+        self.clusters: dict[str, str] = {}
+
+    @property
+    def candidates(self) -> list[Link]:
+        """The links whose upstream has a leader."""
+        return [link for link in self._links.values() if link.welcome is not None and not link.closing]
+
+    def dial_next(self) -> None:
+        """Dial one more address, if any is due. The one in use is the last: its name may lead elsewhere now."""
+        now_s = self._reactor.seconds()
+        for link in self.candidates:
+            if now_s - link.welcomed_s > SPARE_S:
+                self.reject(link)
+        for address in self._turns:
+            if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
+                self._turns.remove(address)
+                self._turns.append(address)
+                link = self._links[address] = Link(self._reactor, self._route, address, self)
+                self._dialling[link] = dialling = maybeDeferred(self._route.connect, address, LinkFactory(link))
+                dialling.addBoth(self._dialled, link)
+                return
+
+    def take(self, link: Link) -> None:
+        """This one is used from now on, and the search ends."""
+        del self._links[link.address]
+        self.failures.pop(link.address, None)
+        self.stop()
+
+    def succeeded(self, address: str) -> None:
+        """The upstream there has confirmed a read after the subscription."""
+        self._retry.pop(address, None)
+
+    def reject(self, link: Link, why: str = "") -> None:
+        """This one will not do, for a reason that is logged, if one is given."""
+        del self._links[link.address]
+        link.close()
+        self.failed(link.address, why)
+
+    def failed(self, address: str, why: str) -> None:
+        """Leave the address alone for a while."""
+        now_s = self._reactor.seconds()
+        delay_s = min(2 * self._retry[address][1], RETRY_S_MOST) if address in self._retry else RETRY_S_LEAST
+        self._retry[address] = now_s + delay_s, delay_s
+        if not why:
+            return
+        self.failures[address] = why = printable(why)
+        said, said_s = self._logged.get(address, ("", 0.0))
+        if why != said or now_s - said_s > LOG_AGAIN_S:
+            self._logged[address] = why, now_s
+            log.warn("cannot follow upstream {address}: {why}", address=address, why=why)
+
+    def stop(self) -> None:
+        """Close all links that are not in use."""
+        links, self._links = self._links, {}
+        for link in links.values():
+            if link in self._dialling:
+                self._dialling[link].cancel()
+            elif link.transport is not None:
+                link.close()
+
+    def _dialled(self, result: object, link: Link) -> None:
+        del self._dialling[link]
+        if isinstance(result, Failure):
+            self.lost(link, result.getErrorMessage() or type(result.value).__name__)
+
+    # ---- LinkEvents
+
+    def welcomed(self, link: Link) -> None:
+        if link.welcome is not None and self._links.get(link.address) is link:
+            self.clusters[link.address] = link.welcome.cluster
+            self._on_welcome()
+
+    def lost(self, link: Link, why: str) -> None:
+        if self._links.get(link.address) is not link:
+            self._on_lost(link, why)
+            return
+        del self._links[link.address]
+        self.failed(link.address, why)
+        self.dial_next()

@@ -1,0 +1,434 @@
+"""The back end of a proxy: one stream of committed commands from a member or another proxy, and the way back up.
+
+An upstream that confirms no read for an election timeout is replaced, but only once another one has confirmed one. The
+new one continues the stream where it stopped and gets all open proposals and reads again, so clients notice nothing.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from znoded.config import Config, ConfigError
+from znoded.jute.primitives import LONG, JuteError, Reader
+from znoded.proxy.copy import Copy, Front
+from znoded.proxy.link import Link, Route
+from znoded.proxy.proposals import Proposals
+from znoded.proxy.reads import Reads, Then
+from znoded.proxy.search import SPARE_S, Search
+from znoded.server.feed import wire
+from znoded.server.feed.wire import Kind, Welcome
+from znoded.zab_raft.replica.waiters import Waiters
+from znoded.zab_raft.storage.log_thread import call_soon_of
+
+log = Logger()
+
+#: In an election timeout, an idle proxy asks for so many reads.
+PROBES_PER_ELECTION = 4
+#: Reads fail after so many election timeouts without an upstream; until then they wait for the next one.
+FAIL_READS_ELECTIONS = 3
+#: A snapshot may pause for so many before another upstream is looked for.
+SNAPSHOT_ELECTIONS = 5
+STATUS_S = 1.0
+STOP_PATIENCE_S = 2.0
+#: The history and the record of changes are put away when this much was applied, and with each status.
+STORE_BYTES = 4 << 20
+
+
+class Upstream:
+    """A `Backend`. `on_fatal(error)` is called when the copy cannot be trusted any more: the process has to exit."""
+
+    standalone = False
+    leads = False
+
+    def __init__(
+        self,
+        config: Config,
+        reactor: Any,
+        front: Front,
+        on_fatal: Callable[[BaseException], None],
+        route: Route,
+        shuffle: Callable[[list[str]], None] = random.shuffle,
+    ) -> None:
+        #: Replaced when settings are inherited.
+        self.config = config
+        self.addresses: Sequence[str] = list(dict.fromkeys(config.proxy.upstream))
+        self.writable = False
+        #: How often the upstream was replaced, and how many snapshots were loaded.
+        self.changes = self.snapshots = 0
+        self._reactor = reactor
+        self._call_soon = call_soon_of(reactor)
+        self._front = front
+        self._on_fatal = on_fatal
+        order = list(self.addresses)
+        shuffle(order)  # so that proxies spread over the members
+        self._search = Search(reactor, route, order, self._choose, self._lost)
+        self._copy = Copy(front)
+        self.read_stored = self._copy.read_stored
+        self._proposals = Proposals()
+        self._reads = Reads(reactor.seconds())
+        self._waiters = Waiters(reactor)
+        self._link: Link | None = None
+        self._is_started = False  # the link has caught up, and takes frames
+        self._is_late = True  # no read was confirmed for an election timeout, or none yet by this link
+        self._was_current = False
+        self._is_closed = False
+        self._out: list[bytes] = []
+        self._flush_is_due = False
+        self._timer: Any = None
+        self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
+        self._settled_s = 0.0  # until then a new upstream is given time
+
+    # ---- what it is
+
+    @property
+    def cluster_id(self) -> str:
+        return self._copy.cluster
+
+    @property
+    def term(self) -> int:
+        return self._front.tree.term
+
+    @property
+    def address(self) -> str:
+        """That of the upstream in use; empty if there is none."""
+        return self._link.address if self._link else ""
+
+    @property
+    def reaches_leader(self) -> bool:
+        return not self._is_late
+
+    @property
+    def leader_silent_ms(self) -> int:
+        """The age of the copy: all that was committed before then is applied."""
+        return int((self._reactor.seconds() - self._reads.fresh_s) * 1000)
+
+    @property
+    def lag_ms(self) -> int:
+        """The time that the last read took to be confirmed; more if the next one is overdue."""
+        if self._is_late:
+            return self.leader_silent_ms
+        return max(int(self._reads.took_s * 1000), self.leader_silent_ms - 2 * int(self._probe_s * 1000))
+
+    @property
+    def stall(self) -> str:
+        if self._copy.awaits_snapshot:
+            return f"this proxy is loading a snapshot from {self.address}"
+        if not self._is_late and self._reads.took_s * 1000 > self.config.proxy.max_lag_ms:
+            return f"this proxy is more than {self.config.proxy.max_lag_ms} ms behind its cluster (proxy.max_lag_ms)"
+        return ""
+
+    @property
+    def fault(self) -> str:
+        """Why there is no usable upstream; empty if there is one."""
+        if self.stall or not self._is_late:
+            return self.stall
+        failures = self._search.failures
+        reasons = (f"{address}: {failures.get(address, 'it confirms no read')}" for address in self.addresses)
+        return f"no upstream with a leader is reachable ({'; '.join(reasons)})"
+
+    @property
+    def outstanding(self) -> int:
+        return len(self._proposals)
+
+    @property
+    def outstanding_bytes(self) -> int:
+        return self._proposals.size_bytes
+
+    @property
+    def _election_s(self) -> float:
+        return self.config.cell.election_ms / 1000
+
+    @property
+    def _probe_s(self) -> float:
+        return self._election_s / PROBES_PER_ELECTION
+
+    # ---- life
+
+    def start(self) -> Deferred[None]:
+        """Fires when the copy is current for the first time, however long that takes; it can be cancelled."""
+        self._tick()
+        return self._waiters.until(lambda: self._was_current, None)
+
+    def drained(self) -> Deferred[None]:
+        return self._waiters.until(lambda: not self.outstanding, STOP_PATIENCE_S)
+
+    def stop(self) -> Deferred[None]:
+        self.writable, self._is_closed = False, True
+        return self.drained().addCallback(lambda _none: self._close())
+
+    def _close(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        self._timer = None
+        self._flush()
+        self._search.stop()
+        if link := self._leave():
+            link.close_when_sent()
+        self._reads.fail_all()
+
+    # ---- what is asked of it
+
+    def propose(self, commands: list[bytes]) -> bool:
+        return self._propose(Kind.PROPOSE, commands)
+
+    def propose_attach(self, command: bytes) -> bool:
+        """Taken while the upstream's disk is full too: it is for the upstream to say whether that has room."""
+        if not self._is_closed:
+            self._proposals.add(Kind.ATTACH, [command])
+            self._wake()
+        return not self._is_closed
+
+    def propose_change(self, command: bytes) -> bool:
+        return self._propose(Kind.CHANGE, [command])
+
+    def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
+        """Only a leader can."""
+        return False
+
+    def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
+        """See `MemberState.open_session`."""
+        if self.writable:
+            self._proposals.open_session(attach, timeout_ms, assigned)
+            self._wake()
+        return self.writable
+
+    def _propose(self, kind: Kind, commands: list[bytes]) -> bool:
+        if self.writable:
+            self._proposals.add(kind, commands)
+            self._wake()
+        return self.writable
+
+    def confirm_reads(self, then: Then) -> None:
+        self._reads.collected.append(then)
+        self._wake()
+
+    def tell_leader(self, payload: bytes) -> None:
+        self._send(wire.encode(Kind.TELL, payload))
+
+    def tell_members(self, payload: bytes) -> None:
+        self._send(wire.encode(Kind.USAGE, payload))
+
+    # ---- sending
+
+    def _send(self, frame: bytes) -> None:
+        if self._is_started:
+            self._out.append(frame)
+            self._wake()
+
+    def _wake(self) -> None:
+        if not self._flush_is_due:
+            self._flush_is_due = True
+            self._call_soon(self._flush)
+
+    def _flush(self) -> None:
+        """All of a turn in one send. Reports come before the read: who is answered counts on a full timeout.
+
+        While the upstream is late the front end makes no reports, so only probes are sent then.
+        """
+        self._flush_is_due = False
+        link = self._link
+        if link is None or not self._is_started:
+            return
+        out, self._out = self._out, []
+        if self._reads.collected and not self._is_late:
+            out.append(self._read_frame(with_collected=True))
+        if self._proposals.has_more:
+            out += self._proposals.take()
+        if out and not link.send(b"".join(out)):
+            link.refuse("it does not read what this proxy sends")
+
+    def _read_frame(self, *, with_collected: bool) -> bytes:
+        number = self._reads.ask(self._reactor.seconds(), with_collected=with_collected)
+        return wire.encode(Kind.READ, LONG.pack(number))
+
+    def _probe(self) -> None:
+        if self._is_started:
+            self._send(self._read_frame(with_collected=False))
+
+    # ---- watching over the upstream
+
+    def _tick(self) -> None:
+        now_s, reads = self._reactor.seconds(), self._reads
+        tick_s = self._probe_s / 2
+        self._timer = self._reactor.callLater(tick_s, self._tick)
+        was_busy = now_s - self._ticked_s > 2 * self._probe_s  # answers may wait unread
+        self._ticked_s = now_s
+        if now_s - reads.asked_s >= self._probe_s * 0.9:
+            self._probe()
+        since_s = reads.unanswered_since_s
+        if not was_busy and not self._is_late and since_s is not None and now_s - since_s > self._election_s:
+            log.warn("upstream {address} has confirmed no read for {ms} ms", address=self.address, ms=self.lag_ms)
+            self._become_late()
+        if self._is_late and now_s - self._late_since_s > FAIL_READS_ELECTIONS * self._election_s:
+            reads.fail_all()
+        if self._wants_another:
+            self._search.dial_next()
+            self._choose()
+        else:
+            self._search.stop()
+        if now_s - self._status_s >= STATUS_S:
+            self._status_s = now_s
+            self._send(wire.encode_statuses(self._front.statuses()))
+            self._copy.store_history()
+
+    def _become_late(self) -> None:
+        if not self._is_late:
+            self._is_late, self._late_since_s = True, self._reactor.seconds()
+
+    @property
+    def _wants_another(self) -> bool:
+        if self._link is None:
+            return True
+        is_poor = self._is_late or self._reads.took_s > self._election_s or not (self.writable or self._is_closed)
+        return is_poor and self._reactor.seconds() > self._settled_s
+
+    def _give_time(self) -> None:
+        elections = SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1
+        self._settled_s = self._reactor.seconds() + elections * self._election_s
+
+    def _choose(self) -> None:
+        """Take the first candidate that will do. One that needs a snapshot waits a moment for a better one."""
+        if not self._wants_another:
+            return
+        now_s, index = self._reactor.seconds(), self._copy.position.log_index
+        for link in self._search.candidates:
+            assert link.welcome is not None
+            is_seamless = link.welcome.cluster == self._copy.cluster and link.welcome.oldest_index <= index
+            is_last_resort = not self._copy.cluster or len(self.addresses) == 1 or now_s - link.welcomed_s > SPARE_S / 2
+            if why := self._why_not_cluster(link.welcome):
+                self._search.reject(link, why)
+            elif (is_seamless or is_last_resort) if self._is_late else (is_seamless and link.welcome.writable):
+                self._subscribe(link, link.welcome)
+                return
+
+    def _why_not_cluster(self, welcome: Welcome) -> str:
+        """Going back and forth between two clusters would hand out each lock twice. A majority cannot be in both."""
+        own = self._copy.cluster
+        count = list(self._search.clusters.values()).count(welcome.cluster)
+        if own in ("", welcome.cluster) or 2 * count > len(self.addresses):
+            return ""
+        return (
+            f"it belongs to cluster {welcome.cluster}, and this proxy follows cluster {own} until a majority of "
+            "proxy.upstream belongs to another"
+        )
+
+    def _subscribe(self, link: Link, welcome: Welcome) -> None:
+        try:
+            self._front.inherit(welcome.settings)
+        except ConfigError as error:
+            self._search.reject(link, " ".join(str(error).split()))
+            return
+        self._search.take(link)
+        if old := self._leave():
+            old.close()
+        self._link = link
+        self._give_time()
+        self.writable = welcome.writable and not self._is_closed
+        link.on_frame = partial(self._received, link)
+        cluster = b"" if self._copy.has_diverged else bytes.fromhex(self._copy.cluster)
+        record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, self.config.history.bytes)
+        link.send(wire.encode(Kind.SUBSCRIBE, record))
+
+    def _leave(self) -> Link | None:
+        link, self._link = self._link, None
+        self._is_started = False
+        self._become_late()
+        self._out.clear()
+        self._reads.withdraw()
+        self._copy.abandon_snapshot()
+        return link
+
+    def _lost(self, link: Link, why: str) -> None:
+        if link is self._link:
+            self._leave()
+            self._search.failed(link.address, why)
+            self._search.dial_next()
+
+    # ---- receiving
+
+    def _received(self, link: Link, kind: int, reader: Reader) -> None:
+        if link is not self._link:
+            return
+        was_started = self._is_started
+        try:
+            self._take(link, kind, reader)
+        except JuteError:
+            raise
+        except Exception as error:  # as at a member: whatever went wrong in the tree, it must not be served
+            self._is_closed = True
+            self._close()
+            self._on_fatal(error)
+        if not was_started:
+            self._give_time()
+
+    def _take(self, link: Link, kind: int, reader: Reader) -> None:
+        if kind == Kind.COMMANDS:
+            self._committed(reader.long(), wire.decode_list(reader))
+        elif kind == Kind.CONFIRMED:
+            self._confirmed(link, *reader.unpack(wire.CONFIRMED))
+        elif kind == Kind.ASSIGNED:
+            self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
+        elif kind == Kind.USAGE:
+            self._front.feed.usage_from_above(0, wire.rest(reader))
+        elif kind == Kind.RETELL:
+            self._ask_again()
+        elif kind == Kind.SNAPSHOT and link.welcome is not None and not self._is_started:
+            self._copy.begin_snapshot(link.welcome.cluster, reader.long())
+        elif kind == Kind.ROWS:
+            link.send(wire.encode(Kind.TAKEN))
+            self._copy.add_rows(wire.decode_list(reader))
+        elif kind == Kind.STARTED:
+            self._started()
+        else:
+            raise JuteError(f"an unexpected frame of kind {kind}")
+
+    def _committed(self, first_index: int, commands: list[bytes]) -> None:
+        self._copy.committed(first_index, commands)
+        self._proposals.applied(commands)
+        if self._proposals.has_more:
+            self._wake()
+        if self._front.tree.dirty_bytes > STORE_BYTES:
+            self._copy.store_history()
+        if self._is_closed:
+            self._waiters.poke()
+
+    def _started(self) -> None:
+        if self._copy.awaits_snapshot:
+            self._proposals.drop_all()
+            self._copy.load_snapshot()
+            self.snapshots += 1
+        self.changes += self._was_current
+        self._is_started = True
+        self._proposals.give_again()
+        self._probe()
+        self._send(wire.encode_statuses(self._front.statuses()))
+
+    def _ask_again(self) -> None:
+        self._reads.withdraw()
+        if not self._is_late:
+            self._front.leader_reached()
+        self._probe()
+
+    def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
+        if summary != wire.summary(self._front.tree):
+            self._copy.has_diverged = True
+            raise JuteError("its tree differs from the copy of this proxy, which will load a snapshot")
+        waiting = self._reads.confirmed(number, self._reactor.seconds())
+        if waiting is None:
+            return
+        self.writable = writable and not self._is_closed
+        if self._is_late:
+            self._is_late, self._was_current = False, True
+            self._search.succeeded(link.address)
+            log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
+            self._front.leader_reached()
+            self._wake()
+            self._waiters.poke()
+        for then in waiting:
+            then(True)

@@ -1,0 +1,76 @@
+"""A port for proxies alone, which a standalone server or a proxy needs since it has no peer port."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.values import place_of
+from znoded.net.hosts import LOCALHOST, is_loopback
+from znoded.net.listen import Listener, listen
+from znoded.net.tls_transport import TlsFactory
+from znoded.server.replication import peer_tls, proxy_door
+from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
+from znoded.zab_raft.peers.gate import Gate
+from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.identity import NOBODY
+from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.proxies import Proxies
+from znoded.zab_raft.peers.refusal_log import RefusalLog
+
+log = Logger()
+
+
+class _OnlyProxies:
+    """The `Guests` of an acceptor that has nothing for members, and knows none."""
+
+    def __init__(self, feed: Proxies) -> None:
+        self._feed = feed
+
+    def accepted(self, connection: Incoming, hello: Hello) -> None:
+        if hello.purpose is Purpose.PROXY:
+            self._feed.accepted(connection)
+        else:
+            connection.refuse("a member dialled the port for proxies (proxy.listen): check the peer addresses")
+
+    def gone(self, connection: Incoming, by_other: bool) -> None:
+        self._feed.gone(connection)
+
+    def admit(self, raft_id: int, incarnation: bytes) -> bool:
+        return False
+
+    has = admit
+
+
+def proxy_acceptor(reactor: Any, config: Config, feed: Proxies) -> Acceptor:
+    """A factory of connections that authenticate as at a peer port, and then belong to `feed`."""
+    guests = _OnlyProxies(feed)
+    gate = Gate(NOBODY, "", b"", guests)
+    gate.proxy_door = proxy_door(config, feed)
+    if tls := config.cell.tls:
+        hosts = {number: member.peer for number, member in config.cell.members.items()}
+        gate.pinning = Pinning(hosts, tls.verify_hosts, tls.verify_incoming_hosts)
+    return Acceptor(reactor, gate, RefusalLog(reactor.seconds), guests, os.urandom)
+
+
+async def listen_for_proxies(reactor: Any, config: Config, feed: Proxies) -> Listener | None:
+    """Open `proxy.listen`, if it is set. Raises CannotListenError or TlsFilesError."""
+    endpoint, cell = config.proxy.listen, config.cell
+    if not endpoint:
+        return None
+    place = place_of(endpoint)
+    is_local = place is None or place.interface == LOCALHOST or is_loopback(place.interface)
+    has_secret = config.proxy.secret_file or cell.secret_file or cell.secret
+    if not (is_local or has_secret or (cell.tls and cell.tls.authenticates)):
+        log.warn(
+            "the port for proxies ({endpoint}) has no authentication: whoever reaches it can read and change all "
+            "data; set proxy.secret_file, or [cell.tls] with certificates required",
+            endpoint=endpoint,
+        )
+    factory: Any = proxy_acceptor(reactor, config, feed)
+    if cell.tls:
+        factory = TlsFactory(peer_tls(cell.tls).server, factory, reactor, accepts_plain=cell.tls.port_unification)
+    return await listen(reactor, endpoint, factory)

@@ -1,0 +1,65 @@
+"""A copy of the tree in the rows of its tables, for a proxy. Taking it is quick; the rows are encoded when read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from itertools import chain, repeat
+from operator import attrgetter
+from typing import TypeAlias, TypeVar
+
+from znoded.jute.primitives import INT, LONG
+from znoded.jute.records import ACL_VECTOR
+from znoded.tree import tables
+from znoded.tree.history.log import TAIL
+from znoded.tree.history.segment import BLOCKS, DIRECTORIES, SEGMENTS
+from znoded.tree.tree import Tree
+
+#: Table, key, value. A later row replaces an earlier one.
+Row: TypeAlias = tuple[bytes, bytes, bytes]
+V = TypeVar("V")
+
+_SESSION_FIELDS = attrgetter("id", "password", "timeout_ms", "attach", "sequence")
+_WHOLE = slice(None)
+
+
+def copy_rows(tree: Tree, history_bytes: int) -> Iterator[Row]:
+    """The state as it is now, for `Tree.load`, with about so much of the newest history."""
+    sessions = list(map(_SESSION_FIELDS, tree.sessions.values()))
+    return chain(
+        zip(repeat(tables.NODES), list(tree.nodes), list(tree.nodes.values())),
+        _encoded(tables.CREATED, dict(tree.created), INT.pack),
+        _encoded(tables.ACLS, dict(tree.acls), lru_cache(maxsize=1024)(ACL_VECTOR.encode)),
+        _encoded(tables.KINDS, dict(tree.kinds), LONG.pack),
+        ((tables.SESSIONS, LONG.pack(each[0]), tables.SESSION.pack(*each[2:]) + each[1]) for each in sessions),
+        [(tables.META, key, value) for key, value in tables.meta_of(tree).items() if value is not None],
+        _history_rows(tree, history_bytes),
+    )
+
+
+def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], bytes]) -> Iterator[Row]:
+    return ((table, key, encode(value)) for key, value in values.items())
+
+
+def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
+    """Newest first, so that the history simply begins later if a stored segment is dropped before it is read."""
+    history = tree.history
+    segments, blocks = history.kept()
+
+    def rows() -> Iterator[Row]:
+        room_bytes = limit_bytes
+        for key, data in blocks:
+            room_bytes -= len(data)
+            yield TAIL, key, bytes(data)
+        for segment in reversed(segments):
+            room_bytes -= segment.size_bytes
+            stored = history.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
+            directory = stored and history.read_stored(DIRECTORIES, segment.key, _WHOLE)
+            if not stored or not directory:
+                yield tables.META, tables.HISTORY_OLDEST, LONG.pack(segment.last_revision)
+                return
+            yield BLOCKS, segment.key, stored
+            yield DIRECTORIES, segment.key, directory
+            yield SEGMENTS, segment.key, segment.encode()
+
+    return rows()
