@@ -1,4 +1,4 @@
-"""A batch, with its fast path, does to the byte what `Tree.apply` does with the same commands."""
+"""A batch, with its fast paths, does to the byte what `Tree.apply` does with the same commands."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from tests.tree.test_quota import LIMITS, STATS, Q, hard, put_quota
 from tests.tree.world import EPHEMERAL, Client, World, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.jute.records import SetDataRequest
+from znoded.jute.records import CreateRequest, SetDataRequest
+from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import HEAD, HEAD_BYTES, encode_command, encode_identities
 from znoded.tree.options import TreeOptions
 from znoded.tree.tables import SESSIONS
@@ -38,7 +39,7 @@ steps = st.lists(st.tuples(st.integers(0, 1), requests, flaws, st.integers(0, 12
 
 
 def furnished(has_quota: bool) -> tuple[Tree, list[Client]]:
-    house = World(TreeOptions(enforce_quota=True))
+    house = World(TreeOptions(enforce_quota=True, children_bytes=1024))
     owner, other = house.session(1 << 56 | 1, OWNER), house.session(1 << 56 | 2)
     for path in (b"/a", b"/zz", b"/limited", *VERSIONS):
         owner.create(path)
@@ -46,18 +47,23 @@ def furnished(has_quota: bool) -> tuple[Tree, list[Client]]:
     other.create(b"/ephemeral", flags=EPHEMERAL)
     for path, version in VERSIONS.items():
         house.tree.replace(path, with_version(house.tree.nodes[path], version))
+    house.tree.created[b"/old"] = INT32_MAX - 1
+    house.tree.keyspace_limit_bytes = 100_000
     if has_quota:
         put_quota(owner, b"/limited", hard(data_bytes=10))
     house.tree.take_changes()
     return house.tree, [owner, other]
 
 
-def next_command(tree: Tree, client: Client, request: SetDataRequest, flaw: str = "", place: int = 0) -> bytes:
+def next_command(
+    tree: Tree, client: Client, request: SetDataRequest | CreateRequest, flaw: str = "", place: int = 0
+) -> bytes:
     session = tree.sessions.get(client.id)
     client.sequence = session.sequence if session else client.sequence
     sequence = client.sequence + {"repeated": 0, "early": 2}.get(flaw, 1)
     head = tree.zxid, client.id + (flaw == "stranger"), client.attach - (flaw == "attach"), sequence
-    op = Op.CLOSE_SESSION if flaw == "close" else Op.SET_DATA
+    op = Op.SET_DATA if isinstance(request, SetDataRequest) else (Op.CREATE, Op.CREATE2)[sequence % 2]
+    op = Op.CLOSE_SESSION if flaw == "close" else op
     client.sequence += 1
     record = request.encode()
     if flaw == "backwards":  # a length of the identities that leads to the record, counted from the end
@@ -69,8 +75,9 @@ def next_command(tree: Tree, client: Client, request: SetDataRequest, flaw: str 
 
 
 def state_of(tree: Tree) -> tuple[Any, ...]:
-    sequences = {session.id: session.sequence for session in tree.sessions.values()}
-    sizes = tree.dirty_bytes, tree.keyspace_bytes
+    sequences = {session.id: (session.sequence, list(session.ephemerals or ())) for session in tree.sessions.values()}
+    children = {path: list(paths) for path, paths in tree.children.items()}
+    sizes = tree.dirty_bytes, tree.keyspace_bytes, children, dict(tree.children_bytes), dict(tree.created)
     return tree.zxid, tree.time_ms, sizes, dict(tree.nodes), dict(tree.quotas), list(tree.events), sequences
 
 
@@ -120,4 +127,51 @@ def test_an_acl_or_a_quota_does_not_close_the_fast_path(path: bytes, monkeypatch
     tree, [owner, _] = furnished(has_quota=True)
     monkeypatch.delattr(Tree, "apply")
     [(*_, error, _)] = tree.apply_batch(tree.zxid + 1, [next_command(tree, owner, SetDataRequest(path, b"x", 0))])
+    assert error == ErrorCode.OK
+
+
+# ---- creates
+
+NAMES = (b"n", b"m", b"", b".", b"..", b".n", b"n.", b"n\0", b"n\n", b"\x7f", "é".encode(), b"\xff", b"long" * 300)
+PARENTS = (b"", b"/", b"/a", b"/a/n", b"/own", b"/ephemeral", b"/absent", b"/limited", b"/zookeeper", Q, b"/old", b"a")
+creates = st.builds(
+    CreateRequest,
+    st.builds(b"%s/%s".__mod__, st.tuples(st.sampled_from(PARENTS), st.sampled_from(NAMES + NAMES[:2] * 6)))
+    | st.sampled_from((None, b"", b"n")),
+    st.sampled_from((b"x", b"x", b"", None, bytes(2000))),
+    st.sampled_from((OPEN_ACL,) * 5 + (only(*OWNER), ())),
+    st.sampled_from((0, 0, 0, 1, 2, 3, 4, 5, -1)),
+)
+
+
+@settings(max_examples=300)
+@given(
+    st.sampled_from((False, False, True)),
+    st.lists(st.tuples(st.integers(0, 1), creates | requests, flaws, st.integers(0, 120)), min_size=5, max_size=30),
+)
+def test_creates_end_as_with_apply(has_quota: bool, steps: list[Any]) -> None:
+    compare(has_quota, steps)
+
+
+@pytest.mark.parametrize("flags", range(5))
+def test_each_kind_of_parent_and_name_ends_as_with_apply(flags: int) -> None:
+    paths = [parent + b"/" + name for parent in PARENTS for name in NAMES]
+    compare(False, [(1, CreateRequest(path, b"x", OPEN_ACL, flags)) for path in paths * 2])
+
+
+@pytest.mark.parametrize("flaw", FLAWS)
+def test_each_flaw_between_good_creates_ends_as_with_apply(flaw: str) -> None:
+    compare(False, [(0, CreateRequest(b"/a/n", b"x", OPEN_ACL, 2), each, HEAD_BYTES) for each in ("", flaw, "")])
+
+
+def test_creates_beyond_the_keyspace_limit_end_as_with_apply() -> None:
+    compare(False, [(0, CreateRequest(b"/a/n", bytes(20_000), OPEN_ACL, 2))] * 8)
+
+
+@pytest.mark.parametrize("flags", range(4))
+def test_a_plain_create_takes_the_fast_path(flags: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    tree, [owner, _] = furnished(has_quota=False)
+    monkeypatch.delattr(Tree, "apply")
+    command = next_command(tree, owner, CreateRequest(b"/a/n", b"x", OPEN_ACL, flags))
+    [(*_, error, _)] = tree.apply_batch(tree.zxid + 1, [command])
     assert error == ErrorCode.OK

@@ -1,6 +1,6 @@
-"""Commands in a row, as the log gives them, with a fast path for the most common one: a setData that succeeds.
+"""Commands in a row, as the log gives them, with fast paths for the most common: a setData or create that succeeds.
 
-The fast path refuses nothing. Whatever is in doubt goes to `Tree.apply` before anything was changed, and that alone
+A fast path refuses nothing. Whatever is in doubt goes to `Tree.apply` before anything was changed, and that alone
 says what a command means; `tests/tree/test_batch.py` holds the two against each other.
 """
 
@@ -17,6 +17,7 @@ from znoded.tree import quota
 from znoded.tree.acl import WRITE
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.history.block import DATA_CHANGED
+from znoded.tree.plain_create import plain_create
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants.state import BEHIND_ROOT
 from znoded.tree.tenants.writes import is_ordinary_set
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Applied, Tree
 
 _SET_DATA = int(Op.SET_DATA)
+_CREATE, _CREATE2 = int(Op.CREATE), int(Op.CREATE2)
 _UNIMPLEMENTED = int(ErrorCode.UNIMPLEMENTED)
 _STAT_AT = -STAT_BYTES
 #: Of a stored znode without its data.
@@ -45,7 +47,7 @@ def apply_batch(tree: Tree, first_index: int, commands: Iterable[bytes]) -> Iter
     tenants = tree.tenants
     for command in commands:
         zxid += 1
-        stat = None
+        stat = op = None
         try:
             time_ms, session_id, attach, sequence, op, identities_bytes = unpack_head(command)
             if op == _SET_DATA and identities_bytes >= 0:
@@ -89,6 +91,16 @@ def apply_batch(tree: Tree, first_index: int, commands: Iterable[bytes]) -> Iter
         except (struct.error, OverflowError, KeyError, Refused, JuteError):
             pass  # malformed, a null field, no such session or znode, refused by ACL or quota, a version that wraps
         if stat is None:
+            if (op in (_CREATE, _CREATE2)) and tenants is None and not quotas and identities_bytes >= 0:
+                creator = sessions.get(session_id)
+                if creator is not None and attach == creator.attach and sequence == creator.sequence + 1:
+                    record_at = HEAD_BYTES + identities_bytes
+                    if body := plain_create(tree, zxid, time_ms, creator, command, record_at, op == _CREATE2):
+                        creator.sequence = sequence
+                        dirty_sessions.add(session_id)
+                        tree.dirty_bytes += len(command)
+                        yield session_id, attach, sequence, 0, body
+                        continue
             cached_session_id = None  # this command may end the session
             applied = tree.apply(zxid - tree.base, command)
             if applied[3] == _UNIMPLEMENTED:

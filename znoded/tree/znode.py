@@ -21,7 +21,7 @@ DATA_FIELDS = struct.Struct(">8sq8sqi16si12s")
 #: Those of them that a setData keeps, and the version.
 KEPT_WITH_DATA = struct.Struct(">8s8x8s8xi16s4x12s")
 # cversion, then aversion to dataLength, numChildren, pzxid
-_CHILD_FIELDS = struct.Struct(">i16siq")
+CHILD_FIELDS = struct.Struct(">i16siq")
 # mzxid, then ctime to numChildren, pzxid
 _LAST_ZXIDS = struct.Struct(">q44xq")
 _VERSION_AT, _CHILD_FIELDS_AT, _AVERSION_AT, _OWNER_AT = 36, 32, 28, 24
@@ -139,11 +139,11 @@ def with_next_aversion(node: bytes) -> bytes:
 def with_child_created(node: bytes, zxid: int) -> bytes:
     """The znode after the creation of a child at `zxid`."""
     # On the wire, cversion is twice the creations less the children: it goes up by one either way.
-    cversion, middle, count, _ = _CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
-    return node[:-_CHILD_FIELDS_AT] + _CHILD_FIELDS.pack(next_count(cversion), middle, count + 1, zxid)
+    cversion, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
+    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(next_count(cversion), middle, count + 1, zxid)
 
 
 def with_child_deleted(node: bytes, zxid: int) -> bytes:
     """The znode after the deletion of a child at `zxid`."""
-    cversion, middle, count, _ = _CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
-    return node[:-_CHILD_FIELDS_AT] + _CHILD_FIELDS.pack(next_count(cversion), middle, count - 1, zxid)
+    cversion, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
+    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(next_count(cversion), middle, count - 1, zxid)
