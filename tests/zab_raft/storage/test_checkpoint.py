@@ -15,7 +15,7 @@ from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.increment import Changes, IncrementReader, Portion, portions, write_increment
+from znoded.zab_raft.storage.increment import Changes, IncrementReader, Portion, Portions, write_increment
 from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE
 
 
@@ -164,7 +164,7 @@ def test_increment_after_a_failed_one_takes_its_place(tmp_path: Path, monkeypatc
 
 @pytest.mark.usefixtures("small_transactions")
 def test_damaged_increment_file_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write_increment(Files(), str(tmp_path / "increment"), portions({b"nodes": {b"/a": b"1"}}), 1, 1)
+    write_increment(Files(), str(tmp_path / "increment"), Portions({b"nodes": {b"/a": b"1"}}), 1, 1)
     content = bytearray((tmp_path / "increment").read_bytes())
     content[-1] ^= 1
     (tmp_path / "increment").write_bytes(content)
@@ -184,11 +184,40 @@ def test_increment_file_comes_back_as_it_was(tmp_path: Path) -> None:
 
 def test_portions_are_sorted_and_small() -> None:
     items = [(b"%06d" % (number * 7919 % 5000), bytes(100)) for number in range(5000)]
-    parts = list(portions({b"nodes": dict(items)}))
+    parts = list(Portions({b"nodes": dict(items)}))
     assert [item for part in parts for item in part.items] == sorted(items)
     assert max(len(part.items) for part in parts) == increment_module.PORTION_ITEMS
-    big = list(portions({b"nodes": {b"%d" % number: bytes(1 << 20) for number in range(5)}}))
+    big = list(Portions({b"nodes": {b"%d" % number: bytes(1 << 20) for number in range(5)}}))
     assert [len(part.items) for part in big] == [1] * 5
+
+
+@pytest.mark.parametrize("count", [0, 1, 2048, 2049, 70_000])
+@pytest.mark.parametrize("stride", [1, -1, 7919])
+def test_keys_are_sorted_in_short_steps_whatever_their_order(
+    count: int, stride: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    steps: list[int] = []
+    monkeypatch.setattr(increment_module, "give_way", steps.append)
+    values = {b"%06d" % (number * stride % count): b"x" if number % 3 else None for number in range(count)}
+    parts = Portions({b"nodes": values})
+    assert [item for part in parts for item in part.items] == sorted(values.items())
+    assert sum(len(part.items) for part in parts) == parts.item_count == count
+    assert max(steps, default=0) <= 4096
+
+
+def test_a_large_increment_is_spread_over_small_transactions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store, sizes = Checkpoint(str(tmp_path)), []
+    commit = store._commit
+
+    def counted(group: list[Portion], index: int, term: int) -> None:
+        sizes.append(sum(len(part.items) for part in group))
+        commit(group, index, term)
+
+    monkeypatch.setattr(store, "_commit", counted)
+    values = {b"/%d" % number: b"x" for number in range(5000)}
+    store.write({b"nodes": values}, 1, 1)
+    assert max(sizes) == increment_module.PORTION_ITEMS
+    assert table(store, b"nodes") == values
 
 
 def test_an_increment_takes_little_memory_beside_what_changed(tmp_path: Path) -> None:

@@ -26,8 +26,8 @@ from znoded.zab_raft.storage.increment import (
     IncrementReader,
     Item,
     Portion,
+    Portions,
     give_way,
-    portions,
     write_increment,
 )
 from znoded.zab_raft.storage.position import POSITION_KEY, POSITION_TABLE, Position
@@ -42,6 +42,8 @@ KEY_BYTES_LIMIT = 500
 #: then the log's syncs queue behind them at the device. An increment that fits in one needs no file of its own.
 TRANSACTION_ITEMS = 4096
 TRANSACTION_BYTES = 1 << 21
+#: An increment with a file is spread over so many transactions, so that each holds up the log only for a moment.
+SPREAD = 32
 #: Address space, not memory or disk. It is doubled when the checkpoint has filled it.
 FIRST_MAP_BYTES = 1 << 30
 #: The file that LMDB keeps everything in.
@@ -160,7 +162,7 @@ class Checkpoint:
                 with self._environment.begin() as transaction:
                     stored = self._sealed_digests(transaction)
                     total = sum(stored.get(table, 0) + stored.get(_LONG_KEYS + table, 0) for table in changes)
-                    for table, items, _ in _stored(portions(changes)):
+                    for table, items, _ in _stored(Portions(changes)):
                         total += digest_change(transaction, self._tables.get(table), items)
             except (lmdb.Error, CheckpointDamaged):
                 return None  # the next increment meets it too, and reports it
@@ -290,13 +292,13 @@ class Checkpoint:
 
     def _write(self, changes: Changes, index: int, term: int) -> None:
         changes = self._store_ahead(changes)
-        groups = _transactions(_stored(portions(changes)))
+        parts = Portions(changes)
+        groups = _transactions(_stored(parts))
         first, second = next(groups, []), next(groups, [])
         if second or os.path.exists(self._increment_path):
-            parts = itertools.chain(first, second, itertools.chain.from_iterable(groups))
-            write_increment(self.files, self._increment_path, parts, index, term)
-            # Sorted once more: to keep all portions meanwhile would take much memory.
-            self._apply_increment(_transactions(_stored(portions(changes))), index, term)
+            everything = itertools.chain(first, second, itertools.chain.from_iterable(groups))
+            write_increment(self.files, self._increment_path, everything, index, term)
+            self._apply_increment(_transactions(_stored(parts), parts.item_count // SPREAD), index, term)
         else:
             self._commit(first, index, term)
 
@@ -318,7 +320,7 @@ class Checkpoint:
         # An increment that failed may be stored all the same: its position stays, and its items get no notes again.
         with self._environment.begin() as transaction:
             position = self._position(transaction)
-        for group in _transactions(portions(ahead)):
+        for group in _transactions(Portions(ahead)):
             keys = [(table, key) for table, items, _ in group for key, _ in items]
             notes = [(table, key) for table, key in keys if self.get(table, key, slice(0)) is None]
             self._commit([*group, _notes(notes, b"")], position.index, position.term)
@@ -537,14 +539,14 @@ class CheckpointSource:
         return self._transaction
 
 
-def _transactions(parts: Iterable[Portion]) -> Iterator[list[Portion]]:
+def _transactions(parts: Iterable[Portion], most_items: int = sys.maxsize) -> Iterator[list[Portion]]:
     """Groups of portions that are small enough for one transaction."""
     group: list[Portion] = []
     items = size_bytes = 0
     for portion in parts:
         items += len(portion.items)
         size_bytes += portion.size_bytes
-        if group and (items > TRANSACTION_ITEMS or size_bytes > TRANSACTION_BYTES):
+        if group and (items > min(most_items, TRANSACTION_ITEMS) or size_bytes > TRANSACTION_BYTES):
             yield group
             group, items, size_bytes = [], len(portion.items), portion.size_bytes
         group.append(portion)
@@ -570,8 +572,7 @@ def _put(transaction: lmdb.Transaction, table: Any, items: list[Item]) -> None:
 def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
     """The portions as they are stored: long keys in a table of their own, under their hash."""
     for part in parts:
-        long = [item for item in part.items if len(item[0]) > KEY_BYTES_LIMIT]
-        if long:
+        if long := [item for item in part.items if len(item[0]) > KEY_BYTES_LIMIT]:
             short = [item for item in part.items if len(item[0]) <= KEY_BYTES_LIMIT]
             yield Portion(_LONG_KEYS + part.table, [_hashed(item) for item in long], part.size_bytes)
             yield Portion(part.table, short, 0)

@@ -10,12 +10,12 @@ as a file first. Then several transactions apply it and it still counts as one: 
 
 from __future__ import annotations
 
-import heapq
 import mmap
 import os
 import time
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import islice
+from itertools import chain, islice
 from struct import Struct
 from typing import NamedTuple
 
@@ -32,9 +32,9 @@ MAGIC = b"zincrmnt"
 FORMAT = 1
 #: How the name of an increment ends that is not written yet.
 UNFINISHED = ".new"
-#: Of items of some hundred bytes, about what is stored in half a millisecond: the turns at the interpreter's lock, one
-#: for each portion and step, take longer than small ones.
-PORTION_ITEMS = 512
+#: Also the least that a transaction stores. With fewer, the turns at the interpreter's lock, one for each portion and
+#: step, take longer than the work.
+PORTION_ITEMS = 256
 PORTION_BYTES = 1 << 19
 GIVE_WAY_S = 0.0001
 #: Fewer items are done in an instant, and large values are copied without the interpreter.
@@ -46,7 +46,9 @@ _START = Struct(">8sII")
 _POSITION = Struct(">QQ")
 _PORTION = Struct(">II")
 _ITEM = Struct(">Ii")
-_SORTED_RUN_KEYS = 512
+_SORTED_RUN_KEYS = 2048
+#: One key in so many is in the sample.
+_SAMPLED = 32
 
 
 class Portion(NamedTuple):
@@ -67,30 +69,69 @@ def give_way(items: int = PORTION_ITEMS) -> None:
         time.sleep(GIVE_WAY_S)
 
 
-def portions(changes: Changes) -> Iterator[Portion]:
+class Portions:
     """All changes in the order of their keys, which lets neighbours share the pages that have to be written.
 
-    Runs beside the reactor: it sorts in short runs, because a sort holds the interpreter from start to end. It sorts
-    keys alone and makes each item when its turn comes: all items together would take much memory.
+    It can be iterated again. It sorts keys alone and makes each item when its turn comes: all items together would
+    take much memory.
     """
-    for table, values in changes.items():
-        keys = iter(values)
-        runs = []
-        while run := sorted(islice(keys, _SORTED_RUN_KEYS)):
-            runs.append(run)
-            give_way(len(run))
-        portion: list[Item] = []
-        size_bytes = 0
-        for key in heapq.merge(*runs):
-            value = values[key]
-            portion.append((key, value))
-            size_bytes += len(key) + len(value or b"")
-            if len(portion) == PORTION_ITEMS or size_bytes >= PORTION_BYTES:
-                yield Portion(table, portion, size_bytes)
-                give_way(len(portion))
-                portion, size_bytes = [], 0
-        if portion:
-            yield Portion(table, portion, size_bytes)
+
+    def __init__(self, changes: Changes) -> None:
+        self._changes = changes
+        self._keys = {table: _sorted_keys(values) for table, values in changes.items()}
+        self.item_count = sum(map(len, self._keys.values()))
+
+    def __iter__(self) -> Iterator[Portion]:
+        for table, keys in self._keys.items():
+            value_of = self._changes[table].__getitem__
+            for start in range(0, len(keys), PORTION_ITEMS):
+                some_keys = keys[start : start + PORTION_ITEMS]
+                values = list(map(value_of, some_keys))
+                items = list(zip(some_keys, values, strict=True))
+                size_bytes = sum(map(len, some_keys)) + sum(map(len, filter(None, values)))
+                if size_bytes < PORTION_BYTES:
+                    yield Portion(table, items, size_bytes)
+                else:
+                    yield from _cut_by_size(table, items)
+                give_way(len(items))
+
+
+def _cut_by_size(table: bytes, items: list[Item]) -> Iterator[Portion]:
+    start = size_bytes = 0
+    for end, (key, value) in enumerate(items, 1):
+        size_bytes += len(key) + len(value or b"")
+        if size_bytes >= PORTION_BYTES or end == len(items):
+            yield Portion(table, items[start:end], size_bytes)
+            start, size_bytes = end, 0
+
+
+def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
+    """Sorted in short steps, because a sort holds the interpreter from start to end, and the reactor waits.
+
+    First runs are sorted. A sample of them gives bounds that cut all runs into ranges of about a run's length, and
+    each range is sorted by itself. That is several times as fast as a merge in Python.
+    """
+    rest, runs = iter(keys), []
+    while run := sorted(islice(rest, _SORTED_RUN_KEYS)):
+        runs.append(run)
+        give_way(len(run))
+    if len(runs) < 2:
+        return runs[0] if runs else []
+    # Each run is sampled from another place on: else the samples of similar runs would lie close together.
+    sample = _sorted_keys(key for place, run in enumerate(runs) for key in run[place % _SAMPLED :: _SAMPLED])
+    step = _SORTED_RUN_KEYS // _SAMPLED
+    merged: list[bytes] = []
+    for bound in sample[step::step]:
+        in_range: list[bytes] = []
+        for run in runs:
+            if run and run[0] < bound:
+                end = bisect_left(run, bound)
+                in_range += run[:end]
+                del run[:end]
+        merged += sorted(in_range)
+        give_way(len(in_range))
+    merged += sorted(chain.from_iterable(runs))
+    return merged
 
 
 def write_increment(files: Files, path: str, parts: Iterable[Portion], index: int, term: int) -> None:
