@@ -5,9 +5,11 @@ from __future__ import annotations
 import gc
 import socket
 import weakref
+from contextlib import ExitStack
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
 from twisted.internet import ssl, unix
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import ServerFactory
@@ -17,6 +19,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from tests.server.harness import House
+from znoded.net import polling, time_share
 from znoded.net.polling import PolledServer, SocketPoller
 from znoded.server.connection import ClientConnection
 
@@ -126,3 +129,35 @@ def test_a_connection_that_is_gone_does_not_wait_for_the_garbage_collector() -> 
     finally:
         gc.enable()
         client.close()
+
+
+def test_a_busy_process_accepts_and_reads_more_than_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
+    for module in polling, time_share:
+        monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr(polling, "READY_LIMIT", 10)
+    house = House(**{"limits.connections_per_address": 0})
+    received: list[tuple[Any, bytes]] = []
+    poller = SocketPoller(house.clock, received.extend)
+    factory = SimpleNamespace(buildProtocol=lambda _address: ClientConnection(house.member))
+    with ExitStack() as sockets:
+        listener = sockets.enter_context(socket.create_server(("127.0.0.1", 0), backlog=128))
+        listener.setblocking(False)
+        port = cast(Any, SimpleNamespace(socket=listener, factory=factory, reactor=house.clock))
+        clients = [sockets.enter_context(socket.create_connection(listener.getsockname())) for _ in range(100)]
+        poller._accept(port, lambda: None)
+        assert len(house.member.admission) == polling.ACCEPT_LIMIT
+        clock.now_s += 0.2
+        poller._accept(port, lambda: None)
+        assert len(house.member.admission) == 100
+
+        for client in clients:
+            client.sendall(b"x")
+        for other_work_s, count in (0.2, 10), (0.001, 20), (0.2, 100):
+            clock.now_s += other_work_s
+            poller.doRead()
+            assert len(received) == count
+        for connection in house.member.admission:
+            connection.abort()
+        house.clock.advance(0)
+    poller.stop()

@@ -31,6 +31,8 @@ from znoded.net.time_share import TimeShare
 RECEIVE_BYTES = 64 * 1024
 #: Sockets read before the reactor has its turn again.
 READY_LIMIT = 512
+#: If the rest of an iteration takes longer than this, one batch in each is too little for everybody's pings.
+LONG_WORK_S = 0.02
 #: Connections accepted in one batch. Of a crowd of new clients, the first are let in while the last still connect.
 ACCEPT_LIMIT = 16
 
@@ -52,6 +54,8 @@ class SocketPoller:
         self._transports: dict[int, PolledServer] = {}
         #: The listening sockets at which clients were left waiting in the last iteration.
         self._backlogged: dict[socket.socket, TimeShare] = {}
+        #: Set if sockets were left unread in the last iteration.
+        self._unread: TimeShare | None = None
         self._descriptors_most = room_for_connections()
 
     def start(self) -> None:
@@ -133,9 +137,18 @@ class SocketPoller:
         return int(self._epoll.fileno())
 
     def doRead(self) -> None:
-        """Read every socket that is ready."""
+        """Read the sockets that are ready: one batch, or more if some were left waiting behind long other work."""
+        share, self._unread = self._unread, None
+        deadline_s = share.deadline_s() if share and share.waited_s > LONG_WORK_S else 0.0
         transports = self._transports
-        self._receive([transports[descriptor] for descriptor, _ in self._epoll.poll(0, READY_LIMIT)])
+        while True:
+            ready = self._epoll.poll(0, READY_LIMIT)
+            self._receive([transports[descriptor] for descriptor, _ in ready])
+            if len(ready) < READY_LIMIT:
+                return
+            if time.monotonic() >= deadline_s:
+                self._unread = TimeShare(0.0)
+                return
 
     def _receive(self, transports: Sequence[PolledServer]) -> None:
         """Receive from all of these, then serve all that came.
@@ -213,6 +226,16 @@ class PolledServer(Server):
         if data and not rest:
             raise BlockingIOError
         return rest
+
+    @property
+    def peer_has_closed(self) -> bool:
+        """Whether the next read would find the end of the connection."""
+        try:
+            return not self.socket.recv(1, socket.MSG_PEEK)
+        except BlockingIOError:
+            return False
+        except OSError:
+            return True
 
     def startReading(self) -> None:
         """Have the poller read it."""

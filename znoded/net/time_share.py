@@ -19,7 +19,11 @@ class TimeShare:
         """Work is queued, and other work runs now."""
         self._paused_s = time.monotonic()
 
+    @property
+    def waited_s(self) -> float:
+        """How long other work has run."""
+        return time.monotonic() - self._paused_s
+
     def deadline_s(self) -> float:
         """When a slice that begins now ends, by `time.monotonic`."""
-        now_s = time.monotonic()
-        return now_s + min(max(now_s - self._paused_s, self._least_s), SLICE_S_MOST)
+        return time.monotonic() + min(max(self.waited_s, self._least_s), SLICE_S_MOST)
