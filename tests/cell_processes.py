@@ -19,13 +19,14 @@ class CellProcesses:
     `toml_of(number)` is the configuration of a member, but for its number, its plain listener and who the members are.
     As a context manager the cell serves inside the block and ends with it. `cell[0]` is member 1.
 
-    Attributes: `addresses`, the clients' connection string with all members.
+    Attributes: `addresses`, the clients' connection string with all members; `peer_addresses`, for proxies.
     """
 
     def __init__(self, directory: Path, toml_of: Callable[[int], str], size: int = 3) -> None:
         numbers = range(1, size + 1)
         ports = {number: free_port() for number in numbers}
-        tables = "".join(_table(number, ports[number]) for number in numbers)
+        self.peer_addresses = [f"{HOST}:{free_port()}" for _ in numbers]
+        tables = "".join(map(_table, numbers, self.peer_addresses, ports.values()))
         self._members: list[ServerProcess] = []
         for number in numbers:
             folder = directory / f"member-{number}"
@@ -76,5 +77,5 @@ class CellProcesses:
                     running.callback(member.stop)
 
 
-def _table(number: int, client_port: int) -> str:
-    return f'[cell.members.{number}]\npeer = "{HOST}:{free_port()}"\nclient = "{HOST}:{client_port}"\n'
+def _table(number: int, peer: str, client_port: int) -> str:
+    return f'[cell.members.{number}]\npeer = "{peer}"\nclient = "{HOST}:{client_port}"\n'

@@ -85,9 +85,8 @@ class ServerProcess:
         arguments = [
             "--nodaemon",
             "--pidfile=",
-            "znoded",
+            *self._plugin(),
             f"--config={self._config_path}",
-            f"--data-dir={self.data_dir}",
             f"--client=tcp:{self.port}:interface=127.0.0.1",
             f"--admin=tcp:{self.admin_port}:interface=127.0.0.1",
         ]
@@ -100,6 +99,9 @@ class ServerProcess:
                 stdout=log,
                 stderr=log,
             )
+
+    def _plugin(self) -> list[str]:
+        return ["znoded", f"--data-dir={self.data_dir}"]
 
     def wait_until_it_serves(self) -> None:
         """Return once it serves clients. Raises RuntimeError with the log when it does not."""
