@@ -22,6 +22,7 @@ from znoded.admin.login import Login
 from znoded.admin.members import Members
 from znoded.admin.sessions import Sessions
 from znoded.admin.site import admin_pages
+from znoded.admin.tenant_moves import TenantMoveRoutes
 from znoded.admin.web_page import add_web_page
 from znoded.admin.znodes import Znodes
 from znoded.api.metrics import api_figures
@@ -153,6 +154,8 @@ class MemberService(FrontEndService):
         pages.putChild(b"migration", MigrationPages(self._migration, partial(refusal, access=self._access)))
         for name, routes in (b"sessions", Sessions), (b"leader", Leader), (b"znode", Znodes):
             pages.putChild(name, routes(member, self._reactor, self._access))
+        moves = TenantMoveRoutes(member, self._reactor, self._access, lambda: member.replica.directory.meta.cell)
+        pages.putChild(b"tenant-move", moves)
         add_web_page(pages, PageRoutes(member, self._reactor, self._access))
         if self._config.auth.kerberos:
             kerberos.prepare(self._config.auth.kerberos)

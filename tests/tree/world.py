@@ -62,7 +62,7 @@ class World:
     def apply(self, command: bytes) -> tuple[int, bytes]:
         """Apply the next command: its error and its reply record."""
         self.log.append(command)
-        [(_, _, _, err, body)] = self.tree.apply_batch(self.tree.zxid + 1, [command])
+        [(_, _, _, err, body)] = self.tree.apply_batch(self.tree.zxid - self.tree.base + 1, [command])
         return err, body
 
     def command(self, op: int, record: bytes, session: int = 0, attach: int = 0, sequence: int = 0) -> int:

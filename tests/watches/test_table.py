@@ -252,3 +252,11 @@ def test_a_one_shot_watch_takes_less_than_200_bytes(watches: Watches[str], count
         tracemalloc.stop()
     assert watches.data_count == count
     assert (after_bytes - before_bytes) / count < 200
+
+
+def test_all_watches_are_listed_with_their_ways(watches: Watches[str]) -> None:
+    watches.add_data(b"/a", "w")
+    watches.add_children(b"/a", "w")
+    watches.add_persistent(b"/b", "w")
+    watches.add_recursive(b"/", "v")
+    assert list(watches.all()) == [("w", b"/a", False, False), ("w", b"/b", True, False), ("v", b"/", True, True)]

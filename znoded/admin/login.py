@@ -58,6 +58,10 @@ class Login:
         self._schemes = config.admin.require
         self._access = access
 
+    def is_operator(self, request: Any) -> bool:
+        """Whether a request comes from the superuser or with the operator token."""
+        return self._access.allows(request.getHeader(b"authorization") or b"") or self._access.proves_superuser(request)
+
     def refusal(self, request: Any) -> Refused | None:
         """None if the request may go on. Wrong credentials are logged."""
         if not self._schemes or (len(request.postpath) == 1 and request.postpath[0] in PROBES):

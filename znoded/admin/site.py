@@ -18,6 +18,9 @@ from znoded.admin.metrics import Metrics
 from znoded.net.hosts import is_known
 from znoded.status.four_letter_words import Words
 
+#: Room for the largest znode that a move takes, in base64.
+OPERATOR_BODY_BYTES = 12 * 1024 * 1024
+
 
 class Pages(Resource):
     """The root; what has no page leads to the list of pages."""
@@ -51,6 +54,12 @@ class AdminSite(OperatorSite):
     """It answers no request that a foreign web page had a browser send, with or without the browser's login."""
 
     login: Login | None = None
+
+    def takes_body(self, request: Any, size_bytes: int) -> bool:
+        """An operator's request may carry a piece of a tenant."""
+        if super().takes_body(request, size_bytes):
+            return True
+        return size_bytes <= OPERATOR_BODY_BYTES and self.login is not None and self.login.is_operator(request)
 
     def getResourceFor(self, request: Any) -> Resource:
         """The page that is asked for, unless it is another page that has its reader's browser ask."""

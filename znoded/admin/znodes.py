@@ -125,19 +125,20 @@ class Znodes(JsonRoutes):
         await catch_up_unless_declined(request, member, self._reactor)
         _require_role(member.tree, path, viewer.identities)
         history, revision = member.tree.history, member.zxid
+        oldest = max(history.oldest, member.tree.moves.oldest_revision(path))
         page = _Changes(path, may_read, before or revision + 1, limit)
         with _history_errors():
-            touches = history.touches_of(path, history.oldest)
+            touches = history.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
                 if key == NEWEST or first_revision(key) < page.before:
-                    page.add(history.block(key), history.oldest)
+                    page.add(history.block(key), max(oldest, history.oldest))
                     if page.is_full:
                         break
                     await deferLater(self._reactor, 0)
         return {
             "path": path.decode(),
             "revision": revision,
-            "oldest_revision": history.oldest,
+            "oldest_revision": max(oldest, history.oldest),
             "changes": page.changes,
             "hidden": page.hidden,
             "next_before": page.before if page.is_full else None,

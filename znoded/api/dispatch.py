@@ -25,7 +25,7 @@ from znoded.api.request import asked_of, form_of, hosts_of, last_event_id
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, Schema
 from znoded.api.sink import StreamSink
 from znoded.api.streams import Stream, WatchStream
-from znoded.api.tenants import charge, charge_root_range, count_stream
+from znoded.api.tenants import charge, charge_root_range, count_stream, explained
 from znoded.net.hosts import is_known
 from znoded.tree.acl import Identities
 
@@ -141,7 +141,7 @@ class Api(Resource):
                 _finish(request, _reply(request, json.dumps(answer).encode() + b"\n"))
             return SUCCESS
         except errors.ApiError as refusal:
-            error = refusal
+            error = explained(self._backend, refusal)
         except CancelledError:
             error = errors.stopping()
         except Exception:
@@ -169,8 +169,9 @@ class Api(Resource):
         self._backend.require_role(path, identities)
         if after is not None and after > self._backend.revision:
             raise errors.future_revision(self._backend.revision)
-        if after is not None and after < self._backend.history.oldest:
-            raise errors.compacted(self._backend.history.oldest)
+        oldest = max(self._backend.history.oldest, self._backend.tree.moves.oldest_revision(path, "prefix" in asked))
+        if after is not None and after < oldest:
+            raise errors.compacted(oldest)
         if after is not None and self._backend.member.tree.jumps.is_lost(after):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
         form = form_of(request, asked)

@@ -108,6 +108,18 @@ def rate_limited(tenant: str, wait_s: float) -> ApiError:
     return ApiError("rate_limited", 429, f"the tenant {tenant} is over its rate", action, retry_after_ms=wait_ms)
 
 
+def tenant_moving(key: str) -> ApiError:
+    """The tenant is frozen here, or has not fully arrived."""
+    action = "Retry when the move is over; /zookeeper/moves tells how far it is."
+    return ApiError("tenant_moving", 503, "the tenant is being moved between clusters", action, key=key)
+
+
+def tenant_moved(key: str) -> ApiError:
+    """The tenant has left this cluster."""
+    action = "Use its new cluster, with a new session; /zookeeper/moves names it."
+    return ApiError("tenant_moved", 410, "the tenant was moved to another cluster", action, key=key)
+
+
 def refused_value(why: str, key: str, op: int) -> ApiError:
     """A tenant's policy refuses the value, or the value is no valid policy."""
     return ApiError("bad_request", 400, why, "Correct the value.", field=key, op=op)
@@ -189,6 +201,7 @@ def _conflict(code: str, message: str, action: str) -> Callable[[str], ApiError]
 _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
     ErrorCode.NO_NODE: no_such_key,
     ErrorCode.NO_AUTH: no_auth,
+    ErrorCode.NOT_READ_ONLY: tenant_moving,
     ErrorCode.SESSION_EXPIRED: lambda _key: session_expired(),
     ErrorCode.SYSTEM_ERROR: lambda _key: disk_full(),
     ErrorCode.NODE_EXISTS: _conflict("key_exists", "the key already exists", "Use put or set, or another key."),

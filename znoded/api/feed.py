@@ -25,6 +25,7 @@ from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.backpressure import Unread
 from znoded.api.groups import Group
+from znoded.api.items import text_of
 from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
@@ -54,6 +55,8 @@ class Feed:
         self.past = Past(backend.tree, unread)
         #: Up to this revision, all changes are in the queues of the groups.
         self.position = 0
+        #: Up to this revision, the streams that a tenant's move concerns are ended.
+        self._moves_seen = 0
         self._groups: dict[object, Group] = {}
         self._by_path: dict[bytes, dict[Group, None]] = {}
         #: The groups with lines in their queues.
@@ -152,6 +155,7 @@ class Feed:
 
     def advance(self) -> None:
         """Put what was applied into the queues; the rest in the next turn, if it is much."""
+        self._follow_moves()
         if not self._groups:
             self.position = self.backend.revision
             return
@@ -180,6 +184,20 @@ class Feed:
         if self.position < self.backend.revision and not (self._is_held_up or self._is_advancing_later):
             self._is_advancing_later = True
             self.backend.reactor.callLater(wait_s, self._go_on)
+
+    def _follow_moves(self) -> None:
+        """A tenant's znodes go and come without changes in the history, so their streams cannot go on."""
+        tree = self.backend.tree
+        seen, self._moves_seen = self._moves_seen, tree.zxid
+        if tree.tenants is None or tree.tenants.changed_zxid <= seen or not tree.moves.by_name:
+            return
+        for group in list(self._groups.values()):
+            oldest = tree.moves.oldest_revision(group.path, group.is_prefix)
+            if oldest > seen:
+                has_left = tree.moves.at(group.path).has_left
+                error = errors.tenant_moved(text_of(group.path)) if has_left else errors.compacted(oldest)
+                for stream in list(group.streams):
+                    stream.end(error)
 
     def _go_on(self) -> None:
         self._is_advancing_later = False

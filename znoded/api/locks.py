@@ -147,7 +147,7 @@ class Locks:
         while True:
             await self._take_over(attempt)
             queue = await self.queues.of(wish.lock)
-            if wish.session.id not in self._backend.tree.sessions:
+            if wish.session.id not in self._backend.tree.sessions or wish.session.id in self._backend.tree.moves.ending:
                 raise errors.session_expired()
             own = self._first_own(attempt)
             ahead = queue.ahead_of(own)

@@ -152,7 +152,8 @@ class Queues:
         """Go on with the kept line towards what there is now, or look anew if that is less to do."""
         tree: Tree = self._backend.tree
         queue = self._kept.get(lock)
-        if queue is not None and tree.zxid - queue.revision <= len(tree.children.get(lock, ())):
+        is_in_history = queue is not None and queue.revision >= tree.moves.oldest_revision(lock)
+        if queue is not None and is_in_history and tree.zxid - queue.revision <= len(tree.children.get(lock, ())):
             try:
                 changes = self._backend.history.changes(queue.revision, tree.zxid, CHANGES)
             except Compacted:

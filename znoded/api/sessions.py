@@ -46,6 +46,8 @@ class Sessions:
         live = self._member.sessions.get(session_id)
         if session is None or live is None or not hmac.compare_digest(session.password, password):
             raise errors.session_expired()
+        if session_id in self._tree.moves.ending:
+            raise errors.session_expired()
         self._member.heard(live)
         return session
 

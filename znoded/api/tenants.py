@@ -1,4 +1,4 @@
-"""Tenants in the native API: rates, the quota of watch streams, and the web page's view."""
+"""Tenants in the native API: rates, the quota of watch streams, moves, and the web page's view."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.server.tenancy import Costs
 from znoded.server.tenant_figures import usage_of
 from znoded.tree.acl import READ, WRITE, Identities
+from znoded.tree.moves.state import Phase
 
 #: Tenants in one answer to the page.
 TENANTS_SHOWN = 200
@@ -69,6 +70,19 @@ def count_stream(backend: Backend, path: bytes, request: Any) -> None:
         usage.streams -= 1
 
     request.notifyFinish().addBoth(ended)
+
+
+def explained(backend: Backend, error: errors.ApiError) -> errors.ApiError:
+    """The tree refuses a tenant that is leaving or arriving as if by its roles. The API can tell the cause."""
+    if error.code != "no_auth":
+        return error
+    key = str(error.body["key"])
+    placement = backend.tree.moves.at(key.encode(errors="replace"))
+    if placement.phase in (Phase.SETTLED, Phase.FROZEN):
+        return error
+    told = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
+    told.body = error.body | told.body
+    return told
 
 
 async def tenants_view(backend: Backend, viewer: Viewer, query: Query) -> Fields:

@@ -41,18 +41,19 @@ class AdminError(click.ClickException):
 class AdminClient:
     """Sends requests to one admin listener. It uses no proxy and follows no redirect, since they carry credentials."""
 
-    def __init__(self, url: str, authorization: str | None = None) -> None:
-        """Raises click.BadParameter if `url` is no HTTP URL. The scheme may be left out."""
+    def __init__(self, url: str, authorization: str | None = None, side: str = "admin") -> None:
+        """Raises click.BadParameter if `url`, of the option `--SIDE`, is no HTTP URL. The scheme may be left out."""
+        self._flag = f"--{side}"
         try:
             parts = urlsplit(url if "://" in url else f"http://{url}")
             self._port = parts.port
         except ValueError as error:
-            raise click.BadParameter(f"{url!r} is not a URL: {error}", param_hint="--admin") from error
+            raise click.BadParameter(f"{url!r} is not a URL: {error}", param_hint=self._flag) from error
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
-            raise click.BadParameter(f"expected a URL such as {DEFAULT_URL}", param_hint="--admin")
+            raise click.BadParameter(f"expected a URL such as {DEFAULT_URL}", param_hint=self._flag)
         self._connection: Callable[..., http.client.HTTPConnection] = http.client.HTTPConnection
         if parts.scheme == "https":
-            self._connection = partial(http.client.HTTPSConnection, context=admin_context())
+            self._connection = partial(http.client.HTTPSConnection, context=admin_context(side))
         self.host = parts.hostname
         self._prefix = parts.path.rstrip("/")
         self._headers = {} if authorization is None else {"Authorization": authorization}
@@ -72,7 +73,7 @@ class AdminClient:
             try:
                 headers = {**headers, "Authorization": negotiate_header(self.host)}
             except KerberosFailure as failure:
-                raise AdminError(f"{failure}; run kinit, and give --admin the member's host name") from failure
+                raise AdminError(f"{failure}; run kinit, and give {self._flag} the member's host name") from failure
         try:
             connection = self._connection(self.host, self._port, timeout=timeout_s)
         except http.client.InvalidURL as error:
@@ -102,7 +103,7 @@ class AdminClient:
         route = path.partition("?")[0]
         why = getattr(error, "strerror", None) or error
         return AdminError(
-            f"{self.url}{route} does not answer: {why}; --admin names the URL of a member's admin listener"
+            f"{self.url}{route} does not answer: {why}; {self._flag} names the URL of a member's admin listener"
         )
 
 
@@ -143,7 +144,7 @@ def admin_flags(command: Callable[..., int | None]) -> Callable[..., int | None]
 
 def admin_client(admin: str, auth: str | None, data_dir: str | None) -> AdminClient:
     """The client for the values of these options."""
-    return AdminClient(admin, _authorization(auth, data_dir))
+    return AdminClient(admin, authorization_of(auth, data_dir))
 
 
 def admin_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
@@ -157,7 +158,8 @@ def admin_options(command: Callable[..., int | None]) -> Callable[..., int | Non
     return with_client
 
 
-def _authorization(auth: str | None, data_dir: str | None) -> str | None:
+def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
+    """The Authorization header for the values of `--auth` and `--data-dir`."""
     if data_dir is not None:
         return "Bearer " + _token(data_dir)
     if auth is None:

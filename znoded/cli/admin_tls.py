@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable
+from typing import Any
 
 import click
 
@@ -24,23 +25,40 @@ def admin_tls_options(command: Callable[..., int | None]) -> Callable[..., int |
     return command
 
 
+def side_tls_options(side: str) -> Callable[[Any], Any]:
+    """The same for one of a command's two listeners, such as `--from-ca`."""
+
+    def decorate(command: Any) -> Any:
+        for name in _OPTIONS:
+            text = f"In place of --admin-{name}."
+            option = click.option(f"--{side}-{name}", metavar="FILE", expose_value=False, callback=_keep, help=text)
+            command = option(command)
+        return command
+
+    return decorate
+
+
 def _keep(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
     context.meta[f"znoded.{parameter.name}"] = value
 
 
-def admin_context() -> ssl.SSLContext:
+def admin_context(side: str = "admin") -> ssl.SSLContext:
     """The TLS side of the running command, by its options or the environment. Raises ClickException."""
     running = click.get_current_context(silent=True)
     given = running.meta if running else {}
     key, certificate, ca = (
         given.get(f"znoded.admin_{name}") or os.environ.get(f"ZNODED_ADMIN_{name.upper()}") or None for name in _OPTIONS
     )
+    own_key, own_certificate, own_ca = (given.get(f"znoded.{side}_{name}") for name in _OPTIONS)
+    if side != "admin" and (own_key or own_certificate):
+        key, certificate = own_key, own_certificate
+    ca = own_ca or ca
     if key and not certificate:
-        raise click.UsageError("--admin-key needs --admin-cert")
+        raise click.UsageError(f"--{side}-key needs --{side}-cert")
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
-        raise click.ClickException(f"--admin-ca: {ca} is not a readable PEM file of certificates: {error}") from error
+        raise click.ClickException(f"--{side}-ca: {ca} is not a readable PEM file of certificates: {error}") from error
     # As Java and the members do: private CAs often lack extensions that Python 3.13 demands.
     context.verify_flags = (context.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
     try:
@@ -48,7 +66,7 @@ def admin_context() -> ssl.SSLContext:
             context.load_cert_chain(certificate, key, os.environ.get(PASSWORD_VARIABLE, ""))
     except (OSError, ValueError) as error:
         raise click.ClickException(
-            f"--admin-cert: cannot use {certificate} with the key in {key or certificate}: {error}; both must be PEM, "
+            f"--{side}-cert: cannot use {certificate} with the key in {key or certificate}: {error}; both must be PEM, "
             f"and an encrypted key needs {PASSWORD_VARIABLE}"
         ) from error
     return context

@@ -12,7 +12,7 @@ from znoded.cli.migrate import ask
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.migrate.convert import to_snapshot
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import check_target, export_report, write_export
+from znoded.migrate.exporter import check_target, export_report, why_not_exportable, write_export
 from znoded.server.offline_tree import read_stopped
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
@@ -57,6 +57,8 @@ def _export_stopped(out_dir: str, data_dir: str) -> None:
             tree = read_stopped(data_dir)
             if tree.migration is not None and not tree.migration.has_whole_tree:
                 raise MigrationError("the member has not received a whole tree from ZooKeeper")
+            if why := why_not_exportable(tree):
+                raise MigrationError(why)
             # A new epoch: other members may have given out zxids that this one has not seen.
             zxid = (tree.zxid >> EPOCH_SHIFT) + 1 << EPOCH_SHIFT
             path = write_export(out_dir, zxid, to_snapshot(tree, zxid))

@@ -1,16 +1,20 @@
-"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants."""
+"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants. `tenant_move` has the rest."""
 
 from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from typing import IO, Any
 
 import click
 from kazoo import exceptions
 
-from znoded.cli.output import json_option, print_json, print_line, print_table, warn
+from znoded.cli.output import json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.tenant_move import forget, move
+from znoded.cli.tenant_name import name_argument
 from znoded.cli.zk_client import Connection, about, connection_options, pipelined
+from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.tenants import state
 from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
 
@@ -20,6 +24,14 @@ VALUE_CAP_BYTES = 64 * 1024
 _COLUMNS = (*SIZES, *RATES, "secrets")
 _DIGEST = re.compile(r"digest:[^:]+:[A-Za-z0-9+/]{27}=")
 _ROLE_AND_IDENTITY = (click.Choice(list(ROLES)), str)
+_PHASES = {
+    Phase.FROZEN: "frozen for a move to {peer}",
+    Phase.RELEASED: "released to {peer}; the move is unfinished",
+    Phase.PURGING: "moved to {peer}; the old data is being removed",
+    Phase.AWAY: "moved to {peer}",
+    Phase.INCOMING: "being copied from {peer}",
+    Phase.DISCARDING: "the move from {peer} was aborted; its copy is being removed",
+}
 
 Fields = dict[str, Any]
 
@@ -29,13 +41,30 @@ def tenant() -> None:
     """Manage tenants: top-level znodes with roles, quotas and rates."""
 
 
-def _checked_name(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
-    name = text.strip("/")
-    _validate(name, b"")
-    return name
+tenant.add_command(move)
+tenant.add_command(forget)
 
 
-_name_argument = click.argument("name", callback=_checked_name)
+def _moves(connection: Connection, client: Any, only: str | None = None) -> dict[str, Fields]:
+    """The notices of the tenants that are moving or have moved away."""
+    root, found = NOTICES.decode(), {}
+    with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
+        names = [only] if only else sorted(connection.result(client.get_children_async(root)))
+        for name, request in pipelined(names, lambda name: client.get_async(f"{root}/{name}")):
+            with suppress(ValueError, TypeError, KeyError):  # before the first move, anybody can write there
+                notice = json.loads(connection.result(request)[0])
+                if notice["phase"] in _PHASES and isinstance(notice["peer"], str):
+                    found[name] = notice
+    return found
+
+
+def _described(notice: Fields) -> str:
+    return _PHASES[notice["phase"]].format(peer=notice["peer"])
+
+
+def _require_here(name: str, notice: Fields | None) -> None:
+    if notice is not None and notice["phase"] != Phase.FROZEN:
+        raise click.ClickException(printable(f"{name}: {_described(notice)}"))
 
 
 def _validate(name: str, text: bytes) -> Fields:
@@ -51,7 +80,7 @@ def _validate(name: str, text: bytes) -> Fields:
 @connection_options
 @json_option
 def list_(connection: Connection, as_json: bool) -> None:
-    """List the tenants whose policies you may read, with their limits."""
+    """List the tenants whose policies you may read, with their limits, and those that are moving or have moved."""
     policies: dict[str, Fields] = {}
     with connection.open() as client, about(ROOT):
         try:
@@ -65,22 +94,34 @@ def list_(connection: Connection, as_json: bool) -> None:
                 continue
             except click.ClickException as error:
                 warn(f"{ROOT}/{name} is ignored: {error.message}")
+        moves = _moves(connection, client)
+    shown = {name: policies.get(name, {}) for name in sorted({*policies, *moves})}
     if as_json:
-        print_json(policies)
+        print_json({name: fields | ({"move": moves[name]} if name in moves else {}) for name, fields in shown.items()})
         return
-    rows = [[name, *map(fields.get, _COLUMNS)] for name, fields in policies.items()]
-    print_table(["TENANT", "ZNODES", "BYTES", "VALUE BYTES", "WATCHES", "READS/S", "WRITES/S", "SECRETS"], rows)
-    if len(names) > len(policies):
-        warn(f"{len(names) - len(policies)} of {len(names)} are not shown; --auth names an admin or the superuser")
+    headings = ["TENANT", "ZNODES", "BYTES", "VALUE BYTES", "WATCHES", "READS/S", "WRITES/S", "SECRETS"]
+    rows = [[name, *map(fields.get, _COLUMNS)] for name, fields in shown.items()]
+    if moves:
+        headings.append("MOVE")
+        rows = [
+            [*row, _described(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
+        ]
+    print_table(headings, rows)
+    if unreadable := len(set(names) - set(shown)):
+        warn(f"{unreadable} of {len(names)} are not shown; --auth names an admin or the superuser")
 
 
 @tenant.command()
-@_name_argument
+@name_argument
 @connection_options
 @json_option
 def show(connection: Connection, name: str, as_json: bool) -> None:
     """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
     with connection.open() as client, about(f"{ROOT}/{name}"):
+        notice = _moves(connection, client, name).get(name)
+        _require_here(name, notice)
+        if notice is not None:
+            warn(f"{name}: {_described(notice)}")
         text, _ = connection.result(client.get_async(f"{ROOT}/{name}"))
     print_json(_validate(name, text or b""))
 
@@ -100,7 +141,7 @@ def _limit_options(command: Any) -> Any:
 
 
 @tenant.command("set")
-@_name_argument
+@name_argument
 @click.option("--file", type=click.File("rb"), help="Replace the policy with this JSON; - is standard input.")
 @_limit_options
 @click.option("--secrets", type=click.Choice(SECRETS), help="What to do with a value that holds a key or a token.")
@@ -129,6 +170,7 @@ def set_(
     given = None if file is None else _read_policy(name, file)
     path = f"{ROOT}/{name}"
     with connection.open() as client, about(path):
+        _require_here(name, _moves(connection, client, name).get(name))
         _require_support(connection, client)
         try:
             text, stat = connection.result(client.get_async(path))
@@ -217,10 +259,11 @@ def _create(connection: Connection, client: Any, name: str, text: bytes, with_to
 
 
 @tenant.command()
-@_name_argument
+@name_argument
 @connection_options
 def remove(connection: Connection, name: str) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
     with connection.open() as client, about(f"{ROOT}/{name}"):
+        _require_here(name, _moves(connection, client, name).get(name))
         connection.result(client.delete_async(f"{ROOT}/{name}"))
     print_line(f"removed the policy of {name}; the znodes in /{name} stay, and only their ACLs protect them")

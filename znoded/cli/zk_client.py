@@ -43,6 +43,7 @@ _REASONS = {
     exceptions.NoNodeError: "no such znode",
     exceptions.NodeExistsError: "the znode exists already",
     exceptions.NoAuthError: "permission denied by an ACL or a tenant's roles; --auth gives an identity",
+    exceptions.NotReadOnlyCallError: "writes are refused: the tenant is frozen for a move, or the server is read-only",
     exceptions.NotEmptyError: "the znode has children",
     exceptions.BadVersionError: "the znode has another version than --version says",
     exceptions.NoChildrenForEphemeralsError: "an ephemeral znode cannot have children",

@@ -15,7 +15,7 @@ from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
 from znoded.migrate.convert import to_snapshot
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import export_report
+from znoded.migrate.exporter import export_report, why_not_exportable
 from znoded.migrate.follower import Connect, Follower, Offload
 from znoded.migrate.old_servers import config_text, decode_servers, merged
 from znoded.migrate.rounds import Rounds
@@ -195,6 +195,8 @@ class Control:
             raise StepRefused(f"the cell is in phase {self._phase_name}: ZooKeeper has the data, and needs no export")
         if tree.level < Level.ONE_ENGINE:
             raise StepRefused("a live export needs every member at version 0.2 or later; finish the upgrade first")
+        if why := why_not_exportable(tree):
+            raise StepRefused(why)
         if self._phase is not Phase.FROZEN:
             try:
                 await self._until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)

@@ -33,6 +33,12 @@ def check_target(out_dir: str) -> None:
         raise MigrationError(f"{out_dir} is not an empty directory; name a new or empty one")
 
 
+def why_not_exportable(tree: Tree) -> str:
+    """Empty unless a move is unfinished: ZooKeeper would serve the frozen or partial copy as a second writable one."""
+    names = ", ".join(map(shown, tree.moves.unfinished()))
+    return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"
+
+
 def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:
     """Write a snapshot's chunks as `version-2/snapshot.<zxid>`, durably, and whole or not at all. Returns its path."""
     check_target(out_dir)
@@ -96,6 +102,8 @@ def requirements(tree: Tree) -> Iterator[str]:
         yield "ZooKeeper enforces the hard limits of quotas only with enforceQuota=true in zoo.cfg"
     if LOCK_DELAY in tree.children:
         yield f"ZooKeeper has no lock-delay: it ignores {LOCK_DELAY.decode()} and frees {len(tree.kept)} delayed locks"
+    if moved := len(tree.moves.hidden):
+        yield f"ZooKeeper does not block the names of {moved} tenants that moved away: clients can use them again"
     if tree.tenants is not None and tree.tenants.by_name:
         yield (
             f"ZooKeeper ignores the policies of {len(tree.tenants.by_name)} tenants: only ACLs protect their znodes "

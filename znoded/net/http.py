@@ -159,7 +159,7 @@ class LimitedRequest(Request):
 
     def gotLength(self, length: int | None) -> None:
         self.content = self._body = BytesIO()
-        if length is not None and length > self.channel.site.body_limit_bytes:
+        if length is not None and not self.channel.site.takes_body(self, length):
             self._refuse(Refusal.BODY_TOO_LARGE)
 
     def handleContentChunk(self, data: bytes) -> None:
@@ -168,7 +168,7 @@ class LimitedRequest(Request):
         site.bodies_bytes += len(data)
         if self._is_refused:
             return
-        if self._body_bytes > site.body_limit_bytes:
+        if not site.takes_body(self, self._body_bytes):
             self._refuse(Refusal.BODY_TOO_LARGE)
         elif site.bodies_bytes > BODIES_BYTES:
             self._refuse(Refusal.BUSY)
@@ -219,6 +219,10 @@ class LimitedSite(Site):
         #: The size of the bodies that are being received.
         self.bodies_bytes = 0
         self.open_channels: set[LimitedChannel] = set()
+
+    def takes_body(self, request: Any, size_bytes: int) -> bool:
+        """Whether a request, of which the headers are known, may have a body of this size."""
+        return size_bytes <= self.body_limit_bytes
 
     def abort_connections(self) -> None:
         """Close all connections at once."""

@@ -20,9 +20,11 @@ from znoded.server.member_state import MemberState
 from znoded.server.migration import MigrationListener
 from znoded.server.pipeline import Pipeline
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
+from znoded.server.tenant_moves import TenantMoves
 from znoded.tree.acl import Acls, allowed
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs
+from znoded.tree.moves.commands import INTERNAL_OPS as MOVE_OPS
 from znoded.tree.pulse import paced
 from znoded.tree.tree import Applied
 
@@ -50,6 +52,7 @@ class Delivery:
         #: Called after each batch, where somebody follows what is applied.
         self.applied: Callable[[], None] | None = None
         self.auditor: Auditor | None = None
+        self.moves = TenantMoves(member)
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply commands that follow each other in the log, and send what comes of them."""
@@ -189,6 +192,8 @@ class Delivery:
                         self._flusher.flush_later(connection)  # which reads on
         elif op == Op.CLOSE_SESSION:
             self._session_ended(session_id, attach, sequence, error)
+        elif op in MOVE_OPS:
+            self.moves.applied(command, error)
         return op not in ANSWERS
 
     def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:

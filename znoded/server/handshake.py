@@ -193,6 +193,9 @@ class Handshake:
         if session is None or live is None or not hmac.compare_digest(session.password, password):
             self._turn_away(connection)
             return
+        if session.id in member.tree.moves.ending:
+            connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
+            return
         live.heard_ms = member.monotonic_ms()  # or its expiry could overtake the attach, which waits behind writes
         # What the session sent on its old connection takes effect before anything it sends on this one, or never.
         live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))

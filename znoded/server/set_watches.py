@@ -10,7 +10,9 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.records import SetWatches2Request
 from znoded.server.receipts import Listener
 from znoded.server.replies import notification_frame
+from znoded.server.tenant_moves import end_clients, has_left, missed_arrivals
 from znoded.tree.acl import Identity
+from znoded.tree.moves.state import tenant_of
 from znoded.tree.pulse import paced
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, last_zxid_of, mzxid_of, pzxid_of
@@ -35,7 +37,7 @@ class TreeAsSeen:
         """When a node was created, last set, and last given or bereft of a child."""
         self._tree.pulse()
         node = self._tree.nodes.get(path or b"/")  # by the empty path, ZooKeeper finds the root
-        if node is None:
+        if node is None or _is_hidden(self._tree, path):
             return None
         return NodeZxids(czxid_of(node), mzxid_of(node), pzxid_of(node))
 
@@ -75,19 +77,28 @@ class TreeAsSeen:
         return nearest
 
 
+def _is_hidden(tree: Tree, path: bytes) -> bool:
+    return bool(tree.moves.hidden) and tenant_of(path) in tree.moves.hidden
+
+
 def set_watches(member: MemberState, connection: ClientConnection, request: SetWatches2Request) -> ErrorCode:
     """Set the watches of a setWatches or setWatches2, and queue what was missed; the error to answer with."""
     given = (request.data, request.exist, request.child, request.persistent, request.persistent_recursive)
     lists = [paths for paths in given if paths is not None]
     if len(lists) < len(given):
         return ErrorCode.MARSHALLING_ERROR
-    if member.tree.tenants is not None:
-        # A watch that the roles forbid is dropped, whatever is at its path.
+    tree = member.tree
+    left = (has_left(tree, path, request.relative_zxid) for paths in lists for path in paced(paths, tree.pulse))
+    if tree.moves.by_name and tree.migration is None and any(left):
+        end_clients(member, [connection])
+        return ErrorCode.SESSION_EXPIRED
+    if tree.tenants is not None:
+        # A watch that the roles forbid is dropped, whatever is at its path. One in a tenant that is arriving waits.
         lists = [
             tuple(
                 path
-                for path in paced(paths, member.tree.pulse)
-                if member.tree.roles_let_read(path, connection.identities)
+                for path in paced(paths, tree.pulse)
+                if tree.roles_let_read(path, connection.identities) or _is_hidden(tree, path)
             )
             for paths in lists
         ]
@@ -96,7 +107,6 @@ def set_watches(member: MemberState, connection: ClientConnection, request: SetW
         member.cut_off(connection, "its setWatches was refused")
         return ErrorCode.QUOTA_EXCEEDED
     data, exist, child, persistent, recursive = lists
-    tree = member.tree
     has_seen_lost_state = tree.jumps.precedes_loss(request.relative_zxid)
     missed = catch_up(
         member.watches,
@@ -113,6 +123,8 @@ def set_watches(member: MemberState, connection: ClientConnection, request: SetW
         else tree.receipts.get(connection.session_id, BEFORE_ALL_ZXID),
     )
     if persistent or recursive:
+        seen_zxid = max(request.relative_zxid, tree.receipts.get(connection.session_id, BEFORE_ALL_ZXID))
+        missed += missed_arrivals(tree, seen_zxid, persistent, recursive, connection.identities)
         connection.listener = connection.listener or Listener()
         connection.listener.extra_frames += len(missed)
     if missed:

@@ -84,7 +84,8 @@ class Throttle:
         name = path[1:].partition(b"/")[0]
         tenant = tenants.by_name.get(name)
         if tenant is None:
-            return _UNCHECKED if name == b"zookeeper" else (GRANTED, op, b"/%s/" % name, _UNLIMITED)
+            is_guarded = name == b"zookeeper" or name in tenants.hidden
+            return _UNCHECKED if is_guarded else (GRANTED, op, b"/%s/" % name, _UNLIMITED)
         if not is_charged(tenants, tenant, perm, path, connection.identities):
             return _UNCHECKED
         tenancy = self._tenancy

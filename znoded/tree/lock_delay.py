@@ -19,6 +19,7 @@ from znoded.jute.ops import EventType
 from znoded.tree import keyspace, quota
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import PARENT_END
+from znoded.tree.moves.state import Phase
 from znoded.tree.paths import parent_of
 from znoded.tree.sequence import sequence_of
 from znoded.tree.znode import (
@@ -28,6 +29,7 @@ from znoded.tree.znode import (
     mzxid_of,
     next_count,
     owner_of,
+    parsed_stat,
     pzxid_of,
     with_child_created,
     with_data,
@@ -78,16 +80,19 @@ def to_keep(tree: Tree, session: Session) -> set[bytes]:
 def keep(tree: Tree, path: bytes) -> None:
     """Keep this ephemeral, whose session is gone with the command that is being applied, under its other name."""
     zxid, parent = tree.zxid, parent_of(path)
-    node, acl = tree.nodes[path], tree.acls.get(path)
+    node, acl, before = tree.nodes[path], tree.acls.get(path), tree.nodes[parent]
     remove_node(tree, path)
     kept = parent + b"/" + KEPT + path[len(parent) + 1 :]
     if kept in tree.nodes:
         return  # somebody made it, to have no delay
     parent_node, node = tree.nodes[parent], with_data(node, node[:-STAT_BYTES], zxid, tree.time_ms)
     tree.replace(kept, node)
-    tree.replace(parent, with_child_created(parent_node, zxid))
-    tree.created[parent] = next_count(tree.created.get(parent, 0))
-    tree.dirty.created.add(parent)
+    if tree.moves.at(path).phase is Phase.SETTLED:
+        tree.replace(parent, with_child_created(parent_node, zxid))
+        tree.created[parent] = next_count(tree.created.get(parent, 0))
+        tree.dirty.created.add(parent)
+    else:  # the parent's counters are being copied, so they stay as they were
+        tree.replace(parent, before[:-STAT_BYTES] + parsed_stat(before)._replace(pzxid=zxid).encode())
     tree.link(kept, parent, owner_of(node))
     if acl is not None:
         tree.acls[kept] = acl

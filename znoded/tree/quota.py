@@ -115,6 +115,11 @@ def recount(tree: Tree) -> None:
             _write_usage(tree, top, _count_subtree(tree, top))
 
 
+def is_stats(path: bytes) -> bool:
+    """Whether this is the znode that holds a quota's usage."""
+    return bool(_top(path, _STATS))
+
+
 def parse_limits(text: bytes) -> HardLimits:
     """The hard limits in a limits znode. Text that makes no sense limits nothing; in ZooKeeper it fails writes."""
     values: dict[bytes, int] = {}

@@ -132,12 +132,15 @@ def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op ATTACH. Refused if a connection with a later attach has the session, or this one has it."""
+    """The internal op ATTACH. Refused if a connection with a later attach has the session, or this one has it.
+
+    Also refused for a session that a tenant's move is ending.
+    """
     timeout_ms = Reader(record).int()
     session = tree.sessions.get(session_id)
     if session is None:
         raise Refused(ErrorCode.SESSION_EXPIRED)
-    if attach <= session.attach:
+    if attach <= session.attach or session_id in tree.moves.ending:
         raise Refused(ErrorCode.SESSION_MOVED)
     session.attach = attach
     session.sequence = 0
@@ -166,6 +169,7 @@ def _end(tree: Tree, session: Session, kept: Set[bytes]) -> None:
     """The session goes, and its ephemerals but those kept. Sorted: every member must fire the same events."""
     del tree.sessions[session.id]
     tree.receipts.pop(session.id, None)
+    tree.moves.ending.discard(session.id)
     tree.dirty.sessions.add(session.id)
     for path in sorted(session.ephemerals or ()):
         tree.pulse()

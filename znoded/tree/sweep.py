@@ -12,6 +12,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import remove_node
+from znoded.tree.moves.state import Phase
 from znoded.tree.refusal import Refused
 from znoded.tree.znode import mtime_of, mzxid_of, pzxid_of
 
@@ -22,15 +23,19 @@ if TYPE_CHECKING:
 def sweep_candidates(tree: Tree, is_older: Callable[[int, int, int], bool], limit: int) -> list[tuple[bytes, int, int]]:
     """At most `limit` nodes to delete, each as (path, mzxid, pzxid) for its command.
 
-    `is_older(mzxid, mtime, ttl_ms)` tells whether a node's last change is older than its time to live.
+    `is_older(mzxid, mtime, ttl_ms)` tells whether a node's last change is older than its time to live. Nobody could
+    refresh a node while its tenant was moving, so the end of the move counts as a change.
     """
     found: list[tuple[bytes, int, int]] = []
     for path, kind in tree.kinds.items():
         if path in tree.children:
             continue
+        placement = tree.moves.at(path)
+        if placement.phase is not Phase.SETTLED:
+            continue
         node = tree.nodes[path]
         was_used = path in tree.created
-        if was_used if kind == CONTAINER else is_older(mzxid_of(node), mtime_of(node), kind):
+        if was_used if kind == CONTAINER else is_older(max(mzxid_of(node), placement.zxid), mtime_of(node), kind):
             found.append((path, mzxid_of(node), pzxid_of(node)))
             if len(found) >= limit:
                 break
@@ -48,6 +53,8 @@ def delete_container(tree: Tree, session_id: int, attach: int, record: bytes) ->
         raise Refused(ErrorCode.NO_NODE)
     if path in tree.children:
         raise Refused(ErrorCode.NOT_EMPTY)
+    if path not in tree.kept and tree.moves.at(path).phase is not Phase.SETTLED:
+        raise Refused(ErrorCode.NOT_READ_ONLY)
     node = tree.nodes[path]
     if (mzxid_of(node), pzxid_of(node)) != (mzxid, pzxid):
         raise Refused(ErrorCode.BAD_VERSION)

@@ -8,7 +8,7 @@ sessions   id -> int timeout_ms, long attach, long sequence, then the password
 meta       zxid, term, cell_secret, options, session_numbers, history_oldest, roster, config_version;
            base and jumps, once the zxid has jumped; level and keyspace, from feature level 2; migration, during one;
            tenants, the zxid of the first policy, once there has been one;
-           receipts, while a session has one
+           receipts, while a session has one; moves and ending_sessions, from feature level 3, while used
 
 The history has tables of its own (`history_log`, `history_segment`).
 """
@@ -26,6 +26,7 @@ from znoded.jute.records import ACL_VECTOR
 from znoded.tree import keyspace, quota, receipts
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
+from znoded.tree.moves.state import Moves
 from znoded.tree.paths import names_bytes
 from znoded.tree.sessions import Session
 from znoded.tree.tenants.state import Tenants
@@ -126,6 +127,7 @@ def meta_of(tree: Tree) -> Changed:
         b"migration": tree.migration.encode() if tree.migration else None,
         b"receipts": receipts.encode({key: tree.receipts[key] for key in tree.receipts.keys() & tree.sessions}) or None,
         b"tenants": LONG.pack(tree.tenants.since_zxid) if tree.tenants else None,
+        **tree.moves.meta(),
         **_zxid_mapping(tree),
         **_level_fields(tree),
     }
@@ -201,6 +203,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.keyspace_bytes = keyspace.measure(tree)
     tree.quotas = {}
     quota.find_quotas(tree)
+    tree.moves = Moves.of_meta(tree, meta)
     tree.tenants = Tenants(tree, LONG.unpack(meta[b"tenants"])[0]) if b"tenants" in meta else None
 
 

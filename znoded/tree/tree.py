@@ -37,6 +37,8 @@ from znoded.tree.history.history import History
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration import begin
 from znoded.tree.migration.state import Migration, Phase
+from znoded.tree.moves import commands as move_commands
+from znoded.tree.moves.state import Moves
 from znoded.tree.multi import multi
 from znoded.tree.options import TreeOptions
 from znoded.tree.paths import name_bytes, names_bytes
@@ -50,6 +52,7 @@ from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
 from znoded.tree.sweep import delete_container
 from znoded.tree.tenants.state import Tenants, is_policy_path
+from znoded.tree.tenants.writes import check_frozen
 from znoded.tree.term import begin_term, require_known_level
 from znoded.tree.txn import txn
 from znoded.tree.undo import Undo
@@ -88,6 +91,7 @@ class Tree:
         self.quotas: dict[bytes, HardLimits] = {}
         #: None until the superuser writes the first policy.
         self.tenants: Tenants | None = None
+        self.moves = Moves(self)
         self.sessions: dict[int, Session] = {}
         #: The paths of ephemerals that outlive their session (see `lock_delay`), with the session's id.
         self.kept: dict[bytes, int] = {}
@@ -243,7 +247,10 @@ class Tree:
             raise
 
     def require_role(self, perm: int, path: bytes, identities: bytes) -> None:
-        """Refuse who lacks a role with the right `perm`. This comes first, so that no error tells what exists."""
+        """Refuse who lacks a role with the right `perm`, and writes to a frozen tenant.
+
+        This comes first, so that no error tells what exists.
+        """
         if self.tenants is not None:
             is_allowed = self.tenants.allows(perm, path, self._identities.decode(identities))
         else:
@@ -251,6 +258,8 @@ class Tree:
             is_allowed = not is_reserved or SUPER in self._identities.decode(identities)
         if not is_allowed:
             raise Refused(ErrorCode.NO_AUTH)
+        if self.moves.frozen:
+            check_frozen(self, perm, path)
 
     def roles_let_read(self, path: bytes, identities: Identities) -> bool:
         """Whether the present roles let `identities` read at `path`, or learn that nothing is there."""
@@ -376,4 +385,5 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     ATTACH: attach_session,
     RECEIPTS: record_receipts,
     **begin.INTERNAL_OPS,
+    **move_commands.INTERNAL_OPS,
 }

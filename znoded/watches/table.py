@@ -248,6 +248,13 @@ class Watches(Generic[W]):
         """Paths in the data table."""
         return len(self._data)
 
+    def all(self) -> Iterator[tuple[W, bytes, bool, bool]]:
+        """Each watcher and path, whether it is watched in a way that outlasts an event, and whether recursively."""
+        for watcher, ways_of_path in self._ways.items():
+            self.pulse()
+            for path, ways in ways_of_path.items():
+                yield watcher, path, ways >= _PERSISTENT, ways >= _RECURSIVE
+
     def data_paths_by_watcher(self) -> Iterator[tuple[W, Iterator[bytes]]]:
         """Each watcher in the data table with the paths it watches there."""
         for watcher, ways_of_path in self._ways.items():

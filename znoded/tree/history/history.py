@@ -128,15 +128,15 @@ class History(HistorySearch):
 
     def node_at(self, path: bytes, revision: int) -> PastNode | None:
         """The znode at `revision`, None if it was not there. Raises Compacted, FutureRevision."""
-        self._check(revision)
+        self._check(revision, self._tree.moves.oldest_revision(path))
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
             return PastNode(path, live, self._tree.acls.get(path))
         return self._taken_back(path, revision, self.touches_of(path, revision))
 
-    def _check(self, revision: int) -> None:
-        if revision < self.oldest:
-            raise Compacted(self.oldest)
+    def _check(self, revision: int, oldest: int = 0) -> None:
+        if revision < (oldest := max(oldest, self.oldest)):
+            raise Compacted(oldest)
         if revision > self._tree.zxid:
             raise FutureRevision(self._tree.zxid)
 
@@ -184,7 +184,7 @@ class History(HistorySearch):
         `sorted_children` has the children of znodes with more than WIDE of them, sorted, as they were at `revision` or
         at any time since: what has changed is known from the history.
         """
-        self._check(revision)
+        self._check(revision, self._tree.moves.oldest_revision(prefix, with_descendants=True))
         nodes: list[PastNode] = []
         work = 0
         reached = start_after

@@ -38,7 +38,7 @@ def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     if phase == Phase.FOLLOWING and is_unborn(tree):
         tree.migration = Migration(Phase.FOLLOWING)
         tree.move_zxid(UNBORN_ZXID)
-    elif phase == Phase.FROZEN and term == tree.term and not tree.kept:
+    elif phase == Phase.FROZEN and term == tree.term and not tree.kept and not tree.moves.unfinished():
         # The generation is above those of earlier migrations, whose commands may still be on their way.
         tree.migration = Migration(Phase.OWN, generation=tree.zxid, was_finished=True)
         freeze(tree, tree.migration)

@@ -11,6 +11,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, allowed
+from znoded.tree.moves.state import tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy
 from znoded.tree.znode import data_bytes_of, data_of, mzxid_of, owner_of
 
@@ -61,8 +62,10 @@ class Tenants:
         self._tree = tree
         self.since_zxid = since_zxid
         self.by_name: dict[bytes, Tenant] = {}
-        #: When a policy last changed, or may have; for caches.
+        #: When a policy or the phase of a move last changed, or may have; for caches.
         self.changed_zxid = 0
+        #: Sets that `Moves` keeps up to date. Nobody has a role in a hidden tenant, not even the superuser.
+        self.frozen, self.hidden = tree.moves.frozen, tree.moves.hidden
         #: For the server to log and clear; not replicated.
         self.findings: deque[Finding] = deque(maxlen=_FINDINGS_KEPT)
         self._verdicts: dict[tuple[Roles, int, Identities], bool] = {}
@@ -76,6 +79,8 @@ class Tenants:
 
     def allows(self, perm: int, path: bytes, identities: Identities) -> bool:
         """Whether the roles give the right `perm` at `path`, which need not exist. The ACL is checked separately."""
+        if self.hidden and tenant_of(path) in self.hidden:
+            return False
         name = path[1:].partition(b"/")[0]
         tenant = self.by_name.get(name)
         if tenant is not None:
@@ -84,6 +89,8 @@ class Tenants:
 
     def grants(self, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
         """`allows`, for a path of this tenant."""
+        if tenant.name in self.hidden:
+            return False
         policy = tenant.policy
         roles = policy.roles_at(path) if policy.prefixes else policy.roles
         if roles is None:

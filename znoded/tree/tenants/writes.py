@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING
 
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
-from znoded.tree.acl import SUPER, WRITE, Identities
+from znoded.tree.acl import DELETE, READ, SUPER, WRITE, Identities
+from znoded.tree.moves.state import tenant_of
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 from znoded.tree.tenants.scanner import find_secret
 from znoded.tree.tenants.state import ROOT, Finding, Tenant, Tenants, is_policy_path, name_in
+from znoded.tree.znode import owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -36,8 +38,21 @@ def check(
             _check_policy(tree, identities, name_in(path), value)
 
 
+def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
+    """Refuse a write to a tenant that is frozen for a move.
+
+    An ephemeral may be deleted: it is not copied, and a lock that could not be released would stay after an abort.
+    """
+    if perm != READ and tenant_of(path) in tree.moves.frozen:
+        node = tree.nodes.get(path)
+        if perm != DELETE or (node is not None and not owner_of(node)):
+            raise Refused(ErrorCode.NOT_READ_ONLY)
+
+
 def is_ordinary_set(tenants: Tenants, identities: Identities, path: bytes, value: bytes, added_bytes: int) -> bool:
     """For the fast path of setData: whether tenants have nothing to refuse or report."""
+    if tenants.frozen and tenant_of(path) in tenants.frozen:
+        return False
     tenant = tenants.of(path)
     if tenant is None:
         return tenants.allows(WRITE, path, identities)

@@ -1,0 +1,418 @@
+"""The order of a move's steps. Nothing is kept here: the next step follows from the records of the two cells.
+
+    source: freeze                      release, drain              purge
+    target:         receive, load, verify               activate
+
+The release is the point of no return. Each step names the state that it was decided on, so a step of a second operator,
+or a late one, is either the right one or refused. After a refusal the mover looks again.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol
+
+import click
+
+from znoded.cli.output import counted
+from znoded.tree.moves.copy import ITEM_BYTES_MOST
+from znoded.tree.moves.state import Phase, Placement
+
+_RESUME = "run the same command without --abort to finish it"
+_FORCE = "if that cluster is gone for good, or was replaced by a restore, use --abort --force"
+
+
+class MoveFailed(click.ClickException):
+    """The message says where the tenant is, and what to do."""
+
+
+class StepRefused(MoveFailed):
+    """A cell did not take a step."""
+
+
+class Unreachable(MoveFailed):
+    """A cell gave no answer. The step may still take effect."""
+
+
+class Cell(Protocol):
+    """The routes of `admin.tenant_moves` at one member."""
+
+    url: str
+
+    def call(self, route: str, **fields: object) -> Any:
+        """Raises StepRefused, Unreachable or another ClickException."""
+
+
+class Progress(Protocol):
+    """Tells the operator how far the move is."""
+
+    def say(self, text: str) -> None: ...
+
+    def copied(self, done: int, total: int) -> None: ...
+
+    def waiting(self, text: str) -> None:
+        """Also lets some time pass."""
+
+
+class View(NamedTuple):
+    """The answer of the route `status`."""
+
+    cell: str
+    obstacle: str
+    placement: Placement
+    has_policy: bool
+    occupied: str
+    zxid: int
+    lead: int
+    room_bytes: int
+    #: The cell was restored or recovered after the move began, so it may have lost later steps.
+    is_restored: bool
+
+
+def view_of(cell: Cell, name: str) -> View:
+    """A linearizable read of what a cell knows of a tenant."""
+    told = cell.call("status", name=name)
+    told["placement"] = Placement.of_json(told["placement"])
+    return View(*(told[key] for key in View._fields))
+
+
+def take_step(cell: Cell, route: str, name: str, placement: Placement, **fields: object) -> Any:
+    """A request that holds only for this record."""
+    return cell.call(route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields})
+
+
+class Mover:
+    """Moves one tenant, or resumes its move. `new_id` makes the id of a new move, above 0."""
+
+    def __init__(self, name: str, source: Cell, target: Cell, progress: Progress, new_id: Callable[[], int]) -> None:
+        self._name = name
+        self._source, self._target = source, target
+        self._progress = progress
+        self._new_id = new_id
+        self._checksum = ""
+
+    def run(self) -> tuple[Placement, Placement]:
+        """Returns the last records of the source and the target. Raises MoveFailed."""
+        source, target = self._look()
+        if source.cell == target.cell:
+            raise MoveFailed(f"{self._source.url} and {self._target.url} are the same cluster")
+        if source.placement.phase is Phase.SETTLED:
+            source, target = self._begin(source, target)
+        else:
+            self._require_resumable(source, target)
+        move_id = source.placement.move_id
+        while source.placement.phase is not Phase.AWAY or not _has_arrived(source, target):
+            refusal = None
+            try:
+                self._next_step(source, target)
+            except StepRefused as refused:
+                refusal = refused
+            before = source.placement, target.placement
+            source, target = self._look()
+            if source.placement.move_id != move_id:
+                raise MoveFailed(f"another command ended this move, and a later one of {self._name} has begun")
+            if source.placement.is_aborted:
+                self._abort(move_id)  # what was sent meanwhile
+                raise MoveFailed(f"another command aborted the move; {self._name} stays at {self._source.url}")
+            if source.placement.phase is Phase.SETTLED:
+                break  # finished and forgotten
+            if refusal is not None and before == (source.placement, target.placement):
+                raise self._give_up(source.placement, refusal)
+        return source.placement, target.placement
+
+    def _look(self) -> tuple[View, View]:
+        return _look(self._name, self._source, self._target)
+
+    def _abort(self, move_id: int) -> None:
+        Aborter(self._name, self._source, self._target, self._progress).run(move_id)
+
+    def _give_up(self, placement: Placement, refusal: StepRefused) -> MoveFailed:
+        """A tenant is not left frozen for a move that cannot succeed."""
+        if placement.phase is not Phase.FROZEN:
+            return refusal
+        self._abort(placement.move_id)
+        return MoveFailed(f"{refusal.message}. The move was aborted; {self._name} stays at {self._source.url}")
+
+    # ---- the beginning
+
+    def _require_resumable(self, source: View, target: View) -> None:
+        placement, name, url = source.placement, self._name, self._source.url
+        if placement.phase in (Phase.INCOMING, Phase.DISCARDING):
+            raise MoveFailed(f"{name} is being moved to {url} from {placement.peer_url}; finish or abort that first")
+        if placement.phase is Phase.AWAY and (placement.is_aborted or target.placement.move_id != placement.move_id):
+            raise MoveFailed(f"{name} is not at {url} any more; it was last seen at {placement.peer_url}")
+        if not _is_pair(source, target):
+            how = "or abort it with --abort" if placement.phase is Phase.FROZEN else f"or, {_FORCE}"
+            raise MoveFailed(
+                f"{name} is being moved to the cluster at {placement.peer_url}, and --to names another one; "
+                f"finish that move, {how}"
+            )
+        if placement.phase is not Phase.AWAY:
+            self._progress.say(f"resuming move {placement.move_id:016x}, which is in phase {placement.phase}")
+
+    def _begin(self, source: View, target: View) -> tuple[View, View]:
+        if _is_abandoned(source, target):
+            _discard(self._name, self._target, target.placement, self._progress)
+            before, (source, target) = source.placement, self._look()
+            if source.placement != before:
+                raise MoveFailed(f"another command began a move of {self._name} meanwhile; run this one again")
+        self._check(source, target)
+        generation = max(source.placement.generation, target.placement.generation) + 1
+        fields = {"move_id": self._new_id(), "number": generation, "peer_cell": target.cell}
+        refusal = None
+        try:
+            take_step(self._source, "freeze", self._name, source.placement, peer_url=self._target.url, **fields)
+        except StepRefused as refused:
+            refusal = refused  # a second operator may have begun the same move
+        before, (source, target) = source.placement, self._look()
+        placement = source.placement
+        if refusal is not None and placement == before:
+            raise refusal
+        is_same_move = placement.generation - placement.has_left == generation and _is_pair(source, target)
+        if not is_same_move or placement.is_aborted or not (placement.has_left or placement.phase is Phase.FROZEN):
+            raise MoveFailed(f"another command moved {self._name} or aborted its move meanwhile; see tenant show")
+        self._progress.say(f"move {placement.move_id:016x}: writes to {self._name} are frozen at {self._source.url}")
+        return source, target
+
+    def _check(self, source: View, target: View) -> None:
+        """All that can be known to fail, before anything is frozen."""
+        name, url = self._name, self._target.url
+        for cell, view in (self._source, source), (self._target, target):
+            if view.obstacle:
+                raise MoveFailed(f"the cluster at {cell.url} cannot take part in a move: {view.obstacle}")
+        if not source.has_policy:
+            raise MoveFailed(f"there is no tenant {name} at {self._source.url}; znoded tenant set gives it a policy")
+        if target.placement.is_unfinished:
+            raise MoveFailed(
+                f"{url} has an unfinished move of {name}, in phase {target.placement.phase}, with the cluster at "
+                f"{target.placement.peer_url}; finish or abort that first"
+            )
+        if target.occupied:
+            raise MoveFailed(f"{url} already has {target.occupied}; a move never overwrites, so delete that first")
+        survey = self._source.call("survey", name=name)
+        _require_small_items(survey)
+        if survey["bytes"] > target.room_bytes:
+            raise MoveFailed(
+                f"{name} needs {survey['bytes']} bytes, and limits.keyspace_bytes leaves room for "
+                f"{max(target.room_bytes, 0)} at {url}"
+            )
+
+    # ---- the steps
+
+    def _next_step(self, source: View, target: View) -> None:
+        here, there = source.placement, target.placement
+        is_same_move = there.move_id == here.move_id
+        if _has_arrived(source, target):
+            if here.phase is Phase.FROZEN:  # a backup from the middle of the move
+                take_step(self._source, "release", self._name, here)
+            else:
+                self._purge(here)
+        elif is_same_move and there.is_aborted:
+            raise MoveFailed(f"{self._target.url} has discarded its copy of {self._name}; run this with --abort")
+        elif is_same_move and there.loaded < there.total:
+            self._copy(here, there)
+        elif is_same_move:
+            self._switch(here, there)
+        elif _is_abandoned(source, target):
+            _discard(self._name, self._target, there, self._progress)
+        elif here.phase is Phase.FROZEN:
+            self._receive(source)
+        else:
+            raise MoveFailed(f"{self._target.url} has lost its copy of {self._name}; {_FORCE}")
+
+    def _receive(self, source: View) -> None:
+        here = source.placement
+        survey = take_step(self._source, "survey", self._name, here)
+        _require_small_items(survey)
+        fields = {"generation": here.generation + 1, "number": survey["znodes"], "zxid": source.zxid}
+        peer = {"lead": source.lead, "peer_cell": source.cell, "peer_url": self._source.url}
+        take_step(self._target, "receive", self._name, here, **fields, **peer)
+
+    def _copy(self, here: Placement, there: Placement) -> None:
+        while there.loaded < there.total:
+            self._progress.copied(there.loaded, there.total)
+            piece = take_step(self._source, "piece", self._name, here, number=there.loaded)
+            if not piece["znodes"]:
+                raise StepRefused(f"{self._source.url} has fewer znodes than it announced")
+            told = take_step(self._target, "load", self._name, there, number=there.loaded, payload=piece["payload"])
+            there = there._replace(loaded=told["placement"]["loaded"])
+        self._progress.copied(there.total, there.total)
+
+    def _switch(self, here: Placement, there: Placement) -> None:
+        name = self._name
+        expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
+        if self._checksum != expected:
+            self._checksum = take_step(self._target, "survey", name, there)["checksum"]
+            if self._checksum != expected:
+                raise StepRefused(f"the copy at {self._target.url} differs from the tenant at {self._source.url}")
+            self._progress.say(f"verified {counted(there.total, 'znode')} at {self._target.url}")
+        if here.phase is Phase.FROZEN:
+            take_step(self._source, "release", name, here, payload=base64.b64encode(expected.encode()).decode())
+            self._progress.say(f"{self._source.url} has released {name}: the move can no longer be aborted")
+            return
+        self._drain(here)
+        latest = view_of(self._source, name)
+        take_step(self._target, "activate", name, there, zxid=latest.zxid, lead=latest.lead)
+        self._progress.say(f"{name} is writable at {self._target.url}")
+
+    def _drain(self, here: Placement) -> None:
+        """Wait until nobody can believe that it holds a lock at the source."""
+        while here.phase is Phase.RELEASED:
+            left = take_step(self._source, "drain", self._name, here)
+            if left["sessions"]:
+                sessions = counted(left["sessions"], "session")
+                self._progress.waiting(f"waiting for {sessions} to time out, about {left['timeout_ms'] / 1000:g} s")
+            elif left["delayed_locks"]:
+                self._progress.waiting(f"waiting for the lock-delay of {counted(left['delayed_locks'], 'lock')}")
+            else:
+                return
+
+    def _purge(self, here: Placement) -> None:
+        self._drain(here)
+        self._progress.say(f"removing the old data at {self._source.url}")
+        _purge(self._name, self._source, here)
+
+
+class Aborter:
+    """Takes a move back. Either cell may be None, or not answer, where the other's record is enough."""
+
+    def __init__(
+        self, name: str, source: Cell | None, target: Cell | None, progress: Progress, is_forced: bool = False
+    ) -> None:
+        self._name = name
+        self._source, self._target = source, target
+        self._progress = progress
+        self._is_forced = is_forced
+        #: The records that this command has ended, and why the target was not asked.
+        self.thawed: Placement | None = None
+        self.discarded: Placement | None = None
+        self.unreachable: Unreachable | None = None
+
+    def run(self, move_id: int | None = None) -> None:
+        """Abort this move, or the one that is under way at the first look. Raises MoveFailed."""
+        source, target = self._look()
+        if move_id is None:
+            move_id = source.placement.move_id if source else target.placement.move_id if target else 0
+        while True:
+            try:
+                if not self._next_step(source, target, move_id):
+                    return
+                source, target = self._look()
+            except StepRefused:
+                before = source and source.placement, target and target.placement
+                source, target = self._look()
+                if before == (source and source.placement, target and target.placement):
+                    raise
+
+    def _look(self) -> tuple[View | None, View | None]:
+        if self._source is None:
+            return None, None if self._target is None else view_of(self._target, self._name)
+        if self._target is not None:
+            try:
+                return _look(self._name, self._source, self._target)
+            except Unreachable as unreachable:
+                self._target, self.unreachable = None, unreachable
+        return view_of(self._source, self._name), None
+
+    def _next_step(self, source: View | None, target: View | None, move_id: int) -> bool:
+        """Whether there was anything left to do."""
+        if source is not None and source.placement.move_id == move_id and not source.placement.is_aborted:
+            if source.placement.phase is Phase.FROZEN or source.placement.has_left:
+                self._take_back(source, target)
+                return True
+            if source.placement.phase is Phase.INCOMING:
+                raise MoveFailed(f"{self._name} is being moved to the cluster of --from; exchange --from and --to")
+        if target is None or target.placement.phase not in (Phase.INCOMING, Phase.DISCARDING):
+            return False
+        there = target.placement
+        if source is not None and _is_abandoned(source, target):
+            self._discard(there)
+        elif source is not None and (source.placement.move_id == there.move_id or source.cell == there.peer_cell):
+            return False  # a later move
+        elif self._is_forced and (source is not None or there.move_id == move_id):
+            self._discard(there)
+        else:
+            raise MoveFailed(
+                f"the copy of {self._name} at the target comes from the cluster at {there.peer_url}; name that with "
+                f"--from or, {_FORCE}"
+            )
+        return True
+
+    def _take_back(self, source: View, target: View | None) -> None:
+        here, name = source.placement, self._name
+        there = target.placement if target is not None and target.placement.move_id == here.move_id else None
+        if here.phase is Phase.AWAY:
+            raise MoveFailed(f"the move of {name} to {here.peer_url} is finished; to undo it, move the tenant back")
+        has_arrived = target is not None and _has_arrived(source, target)
+        is_receiving = there is not None and there.phase is Phase.INCOMING
+        if has_arrived or here.phase is Phase.PURGING or (here.has_left and is_receiving):
+            raise MoveFailed(f"the move of {name} is past the point of no return; {_RESUME}")
+        if there is not None and is_receiving and source.is_restored:
+            self._discard(there)  # first, because the lost steps may include the release
+            return
+        never_received = (
+            target is not None and target.cell == here.peer_cell and target.placement.generation <= here.generation
+        )
+        is_certain = here.phase is Phase.FROZEN and (not source.is_restored or never_received)
+        if not (is_certain or there is not None or self._is_forced):
+            why = "is past the point of no return" if here.has_left else "may have gone on after this backup was taken"
+            raise MoveFailed(f"the move of {name} {why}; name the cluster at {here.peer_url} with --to or, {_FORCE}")
+        assert self._source is not None
+        take_step(self._source, "thaw", name, here)
+        self.thawed = here
+        self._progress.say(f"{name} is writable again at {self._source.url}")
+
+    def _discard(self, there: Placement) -> None:
+        assert self._target is not None
+        _discard(self._name, self._target, there, self._progress)
+        self.discarded = there
+
+
+def _look(name: str, source: Cell, target: Cell) -> tuple[View, View]:
+    """Two views that held at the same moment: a record never returns to an earlier value."""
+    before = view_of(source, name)
+    while True:
+        there, after = view_of(target, name), view_of(source, name)
+        if after.placement == before.placement:
+            return after, there
+        before = after
+
+
+def _is_pair(source: View, target: View) -> bool:
+    """Whether this is the target of the source's last move. A restore changes a cell's id, and keeps the move's."""
+    return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
+
+
+def _has_arrived(source: View, target: View) -> bool:
+    """Whether the target became writable by the source's last move. The tenant may have moved on since."""
+    here, there = source.placement, target.placement
+    if there.move_id == here.move_id:
+        return there.phase is Phase.SETTLED and not there.is_aborted
+    return here.has_left and target.cell == here.peer_cell and there.generation > here.generation
+
+
+def _is_abandoned(source: View, target: View) -> bool:
+    """Whether the target has a copy that will never be released to it."""
+    here, there = source.placement, target.placement
+    if there.phase is not Phase.INCOMING:
+        return there.phase is Phase.DISCARDING
+    return here.generation > there.generation and (here.move_id == there.move_id or source.cell == there.peer_cell)
+
+
+def _require_small_items(survey: Any) -> None:
+    if survey["largest_bytes"] > ITEM_BYTES_MOST:
+        raise StepRefused(
+            f"{survey['largest_path']} has {survey['largest_bytes']} bytes with its path and ACL, and a move takes "
+            f"znodes of at most {ITEM_BYTES_MOST}"
+        )
+
+
+def _discard(name: str, target: Cell, placement: Placement, progress: Progress) -> None:
+    progress.say(f"removing the copy of aborted move {placement.move_id:016x} at {target.url}")
+    _purge(name, target, placement)
+
+
+def _purge(name: str, cell: Cell, placement: Placement) -> None:
+    while Placement.of_json(take_step(cell, "purge", name, placement)["placement"]).is_unfinished:
+        pass

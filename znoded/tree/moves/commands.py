@@ -1,0 +1,253 @@
+"""The commands of a move, from feature level 3. Each names the move and the generation that it was decided on.
+
+So a command that is repeated, or comes late, changes nothing. The record is a `Step`; `state` has the phases.
+
+    FREEZE        source. `generation` is the present one, `number` the next; the peer is the target
+    THAW          source: the abort
+    RELEASE       source: the point of no return. `payload` is the checksum
+    RECEIVE       target. `generation` is the new one, `number` the znodes to come; the peer is the source
+    LOAD          target. `number` is the place of the first item in `payload`
+    ACTIVATE      target: the tenant is writable
+    PURGE         either: remove the paths in `payload`, or end the move if nothing is left
+    FORGET        a cell that the tenant left: the name is free again
+    END_SESSIONS  any cell. The record is only session ids
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from znoded.feature_level import Level
+from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import Reader, encode_buffer
+from znoded.tree import keyspace
+from znoded.tree.commands import encode_command
+from znoded.tree.moves import znodes
+from znoded.tree.moves.copy import Item
+from znoded.tree.moves.state import NOTICES, Phase, Placement, decode_sessions, encode_sessions, roots_of, tenant_of
+from znoded.tree.paths import check_name, parent_of
+from znoded.tree.refusal import Refused
+from znoded.tree.tenants.state import Tenants
+from znoded.tree.znode import STAT_BYTES, last_zxid_of, owner_of, parsed_stat
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Tree
+
+FREEZE, THAW, RELEASE, RECEIVE, LOAD, ACTIVATE, PURGE, FORGET, END_SESSIONS = range(-60, -69, -1)
+#: In one END_SESSIONS.
+SESSIONS_MOST = 2_000
+#: No number of a step is above this, so that zxids and generations keep room to grow.
+NUMBER_MOST = 1 << 62
+
+_NUMBERS = struct.Struct(">5Q")
+
+
+class Step(NamedTuple):
+    """The record of a command. With RECEIVE and ACTIVATE, `zxid` and `lead` (see `jumps`) are the source's."""
+
+    name: bytes
+    move_id: int
+    generation: int
+    number: int = 0
+    zxid: int = 0
+    lead: int = 0
+    peer_cell: str = ""
+    peer_url: str = ""
+    payload: bytes = b""
+
+    def encode(self) -> bytes:
+        """The record."""
+        buffers = self.name, self.peer_cell.encode(), self.peer_url.encode(), self.payload
+        return _NUMBERS.pack(*self[1:6]) + b"".join(map(encode_buffer, buffers))
+
+    @classmethod
+    def decode(cls, record: bytes) -> Step:
+        """Raises JuteError or Refused."""
+        reader = Reader(record)
+        move_id, generation, number, zxid, lead = numbers = reader.unpack(_NUMBERS)
+        name, cell, url, payload = (reader.buffer() or b"" for _ in range(4))
+        if max(numbers) > NUMBER_MOST or name == b"zookeeper" or not check_name(name):
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        return cls(name, move_id, generation, number, zxid, lead, _text(cell), _text(url), payload)
+
+
+def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
+    """A command. `token` stands in the place of the attach, so that its proposer knows it when it is applied."""
+    return encode_command(time_ms, 0, token, 0, op, b"", step.encode())
+
+
+def end_sessions(time_ms: int, session_ids: list[int]) -> list[bytes]:
+    """The commands that make these sessions time out."""
+    batches = (session_ids[start : start + SESSIONS_MOST] for start in range(0, len(session_ids), SESSIONS_MOST))
+    return [encode_command(time_ms, 0, 0, 0, END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
+
+
+def why_no_moves(tree: Tree) -> str:
+    """Why the cell cannot take part in a move; empty if it can."""
+    if tree.level < Level.TENANT_MOVES:
+        return (
+            f"it is at feature level {tree.level:d}, and a move needs level {Level.TENANT_MOVES:d}; "
+            "upgrade every member to znoded 0.3 or later"
+        )
+    if tree.migration is not None:
+        return "it is in a live migration; finish that first"
+    if NOTICES in tree.nodes and (not tree.moves.by_name or owner_of(tree.nodes[NOTICES])):
+        return f"it has a znode {NOTICES.decode()}, which moves need for themselves; delete it"
+    return ""
+
+
+def occupied_path(tree: Tree, name: bytes) -> bytes | None:
+    """The znode that is in the way of receiving this tenant, if there is one."""
+    for root in reversed(roots_of(name)):
+        if root in tree.nodes:
+            return root
+        parent = parent_of(root)
+        if parent in tree.nodes and owner_of(tree.nodes[parent]):
+            return parent
+    return None
+
+
+def _text(encoded: bytes) -> str:
+    return encoded.decode(errors="replace")
+
+
+def _require(holds: bool) -> None:
+    if not holds:
+        raise Refused(ErrorCode.BAD_VERSION)
+
+
+def _current(tree: Tree, step: Step, *phases: Phase) -> Placement:
+    """The tenant's record, if it is the one that the step was decided on."""
+    placement = tree.moves.of(step.name)
+    _require(placement.phase in phases and (placement.move_id, placement.generation) == (step.move_id, step.generation))
+    return placement
+
+
+def _enter(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
+    placement = tree.moves.of(step.name)._replace(phase=phase, zxid=tree.zxid, **fields)
+    tree.moves.put(step.name, placement)
+    tree.tenants = tree.tenants or Tenants(tree, tree.zxid)
+    tree.tenants.changed_zxid = tree.zxid
+    znodes.post_notice(tree, step.name, placement)
+
+
+def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
+    move = {"move_id": step.move_id, "peer_cell": step.peer_cell, "peer_url": step.peer_url}
+    _enter(tree, step, phase, is_aborted=False, checksum="", loaded=0, start_zxid=tree.zxid, **move, **fields)
+
+
+def _overtake(tree: Tree, step: Step) -> None:
+    """Continue above the source's zxid, also after a later restore. No write is lost, so the jump is no gap."""
+    tree.move_zxid(max(tree.zxid, step.zxid + 1))
+    tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))
+
+
+def _freeze(tree: Tree, step: Step) -> None:
+    placement = tree.moves.of(step.name)
+    _require(placement.phase is Phase.SETTLED and placement.generation == step.generation < step.number)
+    _require(tree.tenants is not None and step.name in tree.tenants.by_name)
+    _begin(tree, step, Phase.FROZEN, generation=step.number, total=0, was_away=False)
+
+
+def _thaw(tree: Tree, step: Step) -> None:
+    """After the release only for an operator who knows that the target's copy is gone."""
+    placement = _current(tree, step, Phase.FROZEN, Phase.RELEASED)
+    generation = placement.generation + (2 if placement.phase is Phase.FROZEN else 1)
+    _enter(tree, step, Phase.SETTLED, generation=generation, is_aborted=True)
+
+
+def _release(tree: Tree, step: Step) -> None:
+    generation = _current(tree, step, Phase.FROZEN).generation + 1
+    zxids = {"left_zxid": tree.zxid, "history_zxid": tree.zxid}
+    _enter(tree, step, Phase.RELEASED, generation=generation, checksum=_text(step.payload), **zxids)
+
+
+def _receive(tree: Tree, step: Step) -> None:
+    placement = tree.moves.of(step.name)
+    _require(not placement.is_unfinished and step.generation > placement.generation)
+    if occupied_path(tree, step.name) is not None:
+        raise Refused(ErrorCode.NODE_EXISTS)
+    _overtake(tree, step)
+    was_away = placement.phase is Phase.AWAY
+    _begin(tree, step, Phase.INCOMING, generation=step.generation, total=step.number, was_away=was_away)
+
+
+def _load(tree: Tree, step: Step) -> None:
+    placement = _current(tree, step, Phase.INCOMING)
+    _require(step.number == placement.loaded)
+    roots, reader = roots_of(step.name), Reader(step.payload)
+    items: dict[bytes, Item] = {}
+    while reader.remaining:
+        tree.pulse()
+        item = Item.decode(reader)
+        path, parent = item.path, parent_of(item.path)
+        is_placed = path in roots or (tenant_of(path) == step.name and (parent in items or parent in tree.nodes))
+        if not is_placed or path in items or path in tree.nodes or last_zxid_of(item.node) >= placement.start_zxid:
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        if path in roots and parent in tree.nodes and owner_of(tree.nodes[parent]):
+            raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
+        items[path] = item
+    if placement.loaded + len(items) > placement.total:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    keyspace.check(tree, sum(item.keyspace_bytes for item in items.values()))
+    for path, item in items.items():
+        tree.pulse()
+        if path == roots[0]:
+            stat = parsed_stat(item.node)._replace(mzxid=tree.zxid)
+            item = item._replace(node=item.node[:-STAT_BYTES] + stat.encode())
+        (znodes.load_root if path in roots else znodes.load)(tree, item)
+    tree.moves.put(step.name, placement._replace(loaded=placement.loaded + len(items)))
+
+
+def _activate(tree: Tree, step: Step) -> None:
+    placement = _current(tree, step, Phase.INCOMING)
+    _require(placement.loaded == placement.total)
+    _overtake(tree, step)
+    _enter(tree, step, Phase.SETTLED, history_zxid=tree.zxid)
+
+
+def _purge(tree: Tree, step: Step) -> None:
+    """The last one removes nothing, so that no event is delivered when the name is no longer hidden."""
+    placement = _current(tree, step, Phase.RELEASED, Phase.PURGING, Phase.INCOMING, Phase.DISCARDING)
+    paths = [path for path in Reader(step.payload).strings() or () if tenant_of(path) == step.name]
+    if any(root in tree.nodes for root in roots_of(step.name)):
+        znodes.purge(tree, step.name, paths)
+        if placement.phase is Phase.RELEASED:
+            _enter(tree, step, Phase.PURGING)
+        elif placement.phase is Phase.INCOMING:
+            _enter(tree, step, Phase.DISCARDING, is_aborted=True)
+    elif placement.has_left:
+        _enter(tree, step, Phase.AWAY)
+    else:
+        _enter(tree, step, Phase.AWAY if placement.was_away else Phase.SETTLED, is_aborted=True, history_zxid=tree.zxid)
+
+
+def _forget(tree: Tree, step: Step) -> None:
+    _current(tree, step, Phase.AWAY)
+    _enter(tree, step, Phase.SETTLED, history_zxid=tree.zxid)
+
+
+def _apply(act: Callable[[Tree, Step], None], tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    _require(not why_no_moves(tree))
+    act(tree, Step.decode(record))
+
+
+def _end_sessions(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    _require(not why_no_moves(tree))
+    tree.moves.ending.update(filter(tree.sessions.__contains__, decode_sessions(record)))
+
+
+INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {
+    FREEZE: partial(_apply, _freeze),
+    THAW: partial(_apply, _thaw),
+    RELEASE: partial(_apply, _release),
+    RECEIVE: partial(_apply, _receive),
+    LOAD: partial(_apply, _load),
+    ACTIVATE: partial(_apply, _activate),
+    PURGE: partial(_apply, _purge),
+    FORGET: partial(_apply, _forget),
+    END_SESSIONS: _end_sessions,
+}

@@ -1,0 +1,173 @@
+"""The copy of a tenant: its persistent znodes in a fixed order, as they would be if its ephemerals were gone.
+
+Ephemerals still go while the tenant is frozen, and that changes nothing of the copy. So any member of the source gives
+the same pieces at any time, and the target's own copy has the same checksum.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import heapq
+import struct
+from collections.abc import Generator, Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
+from znoded.jute.records import ACL_VECTOR
+from znoded.tree import keyspace, quota
+from znoded.tree.acl import Acls
+from znoded.tree.create import MAX_TTL_MS
+from znoded.tree.moves.state import roots_of, tenant_of
+from znoded.tree.paths import check_path
+from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of, parsed_stat, with_data_unnoticed
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Tree
+
+#: The limits of one command. A larger znode is a piece of its own.
+PIECE_ZNODES = 1_000
+PIECE_BYTES = 512 * 1024
+#: A znode with its path and ACL. In base64 it fits an answer of the admin listener, and as it is a peer frame.
+ITEM_BYTES_MOST = 8 * 1024 * 1024
+#: So many children are sorted without a pause.
+SORTED_AT_ONCE = 10_000
+
+_COUNTERS = struct.Struct(">?iq")  # whether children were ever created, how many, the kind
+_PLAIN = -1
+_NO_USAGE = encode_buffer(b"count=0,bytes=0")
+
+
+class Item(NamedTuple):
+    """All that the tree holds of one path."""
+
+    path: bytes
+    node: bytes
+    acl: Acls | None
+    created: int | None
+    kind: int | None
+
+    @property
+    def keyspace_bytes(self) -> int:
+        """What it counts for in the keyspace limit."""
+        return len(self.path) + len(self.node) + keyspace.acl_bytes(self.acl)
+
+    def encode(self) -> bytes:
+        """Its form in a piece."""
+        kind = _PLAIN if self.kind is None else self.kind
+        counters = _COUNTERS.pack(self.created is not None, self.created or 0, kind)
+        return encode_buffer(self.path) + encode_buffer(self.node) + ACL_VECTOR.encode(self.acl) + counters
+
+    @classmethod
+    def decode(cls, reader: Reader) -> Item:
+        """Raises JuteError, also for what no tree can hold."""
+        path, node, acl = reader.buffer() or b"", reader.buffer() or b"", ACL_VECTOR.read(reader)
+        was_used, created, kind = reader.unpack(_COUNTERS)
+        is_whole = len(node) >= INT.size + STAT_BYTES and max(INT.unpack_from(node)[0], 0) == data_bytes_of(node)
+        if not (check_path(path) and is_whole and not owner_of(node) and _PLAIN <= kind <= MAX_TTL_MS):
+            raise JuteError("an invalid znode in a piece")
+        return cls(path, node, acl, created if was_used else None, None if kind == _PLAIN else kind)
+
+
+class Manifest:
+    """The list of a tenant's persistent znodes, parents first. Run `survey` to its end before anything else.
+
+    Of a tenant that is being written to, the sizes are estimates and the rest is of no use.
+    """
+
+    def __init__(self, tree: Tree, name: bytes) -> None:
+        self._tree = tree
+        self._roots = roots_of(name)
+        self._start_zxid = tree.moves.of(name).start_zxid
+        self.paths: list[bytes] = []
+        self._child_counts: dict[bytes, int] = {}
+        self.keyspace_bytes = 0
+        #: The size of the largest item, and its path.
+        self.largest = 0, b""
+        self.checksum = ""
+
+    def survey(self) -> Iterator[None]:
+        """Fill in the fields. Each step is short, and commands may be applied between two."""
+        digest = hashlib.sha256()
+        waiting = [iter([root for root in self._roots if self._is_persistent(root)])]
+        while waiting:
+            path = next(waiting[-1], None)
+            if path is None:
+                waiting.pop()
+                continue
+            if path in self._tree.children:
+                waiting.append((yield from self._sorted_children(path)))
+            if path in self._tree.nodes:
+                item = self._item(path)
+                encoded = item.encode()
+                digest.update(encoded)
+                self.paths.append(path)
+                self.keyspace_bytes += item.keyspace_bytes
+                self.largest = max(self.largest, (len(encoded), path))
+            yield None
+        self.checksum = digest.hexdigest()
+
+    def piece(self, first: int) -> tuple[bytes, int]:
+        """The items from this place in `paths` on, as many as one command takes, and their number."""
+        parts: list[bytes] = []
+        size_bytes = 0
+        for path in self.paths[first : first + PIECE_ZNODES]:
+            encoded = self._item(path).encode()
+            size_bytes += len(encoded)
+            if parts and size_bytes > PIECE_BYTES:
+                break
+            parts.append(encoded)
+        return b"".join(parts), len(parts)
+
+    def _is_persistent(self, path: bytes) -> bool:
+        node = self._tree.nodes.get(path)
+        return node is not None and not owner_of(node)
+
+    def _sorted_children(self, path: bytes) -> Generator[None, None, Iterator[bytes]]:
+        children = list(self._tree.children[path])
+        runs = []
+        for start in range(0, len(children), SORTED_AT_ONCE):
+            runs.append(sorted(filter(self._is_persistent, children[start : start + SORTED_AT_ONCE])))
+            yield None
+        self._child_counts[path] = sum(map(len, runs))
+        return heapq.merge(*runs) if len(runs) > 1 else iter(runs[0])
+
+    def _item(self, path: bytes) -> Item:
+        tree = self._tree
+        node = tree.nodes[path]
+        if quota.is_stats(path):
+            node = with_data_unnoticed(node, _NO_USAGE)  # the target counts anew
+        stat, count = parsed_stat(node), self._child_counts.get(path, 0)
+        if stat.num_children != count or stat.pzxid > self._start_zxid:  # it had ephemerals when it was frozen
+            cversion = (stat.cversion + stat.num_children - count + (1 << 31)) % (1 << 32) - (1 << 31)
+            stat = stat._replace(cversion=cversion, num_children=count, pzxid=self._start_zxid)
+        if path == self._roots[0]:
+            stat = stat._replace(mzxid=0)  # the target sets it, since it decides whether the policy is in force
+        node = node[:-STAT_BYTES] + stat.encode()
+        return Item(path, node, tree.acls.get(path), tree.created.get(path), tree.kinds.get(path))
+
+
+def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
+    """The next znodes of a tenant to remove, children first, as many as one command takes."""
+    paths: list[bytes] = []
+    size_bytes = 0
+    waiting: list[tuple[bytes, Iterator[bytes]]] = [(b"", filter(tree.nodes.__contains__, reversed(roots_of(name))))]
+    while len(paths) < PIECE_ZNODES and size_bytes < PIECE_BYTES:
+        path = next(waiting[-1][1], None)
+        if path is not None:
+            waiting.append((path, reversed(tree.children.get(path, {}))))
+        elif done := waiting.pop()[0]:
+            paths.append(done)
+            size_bytes += len(done)
+        else:
+            break
+    return paths
+
+
+def holders(tree: Tree, name: bytes, session_ids: Iterable[int]) -> tuple[list[int], int]:
+    """Those of the sessions that have ephemerals in a tenant, and the number of its locks that a lock-delay keeps."""
+    found = []
+    for session in filter(None, map(tree.sessions.get, session_ids)):
+        tree.pulse()
+        if name in map(tenant_of, session.ephemerals or ()):
+            found.append(session.id)
+    return found, sum(tenant_of(path) == name for path in tree.kept)

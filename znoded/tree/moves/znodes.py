@@ -1,0 +1,112 @@
+"""How a move writes znodes. Those inside a tenant come and go without events and without history.
+
+Nobody may see them meanwhile, and a large tenant would push the history of all others out. Only the top of each subtree
+is recorded, because its parent changes.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from znoded.jute.ops import EventType
+from znoded.jute.primitives import encode_buffer
+from znoded.jute.records import Acl
+from znoded.tree import keyspace, quota
+from znoded.tree.acl import READ, Acls
+from znoded.tree.delete import remove_node
+from znoded.tree.history.block import CREATED, DATA_CHANGED, PARENT_END
+from znoded.tree.moves.copy import Item
+from znoded.tree.moves.state import NOTICES, Placement, roots_of
+from znoded.tree.paths import parent_of
+from znoded.tree.znode import NO_OWNER, data_bytes_of, new_stat, next_count, with_child_created, with_data
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Tree
+
+_CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
+_READ_ONLY: Acls = (Acl(READ, b"world", b"anyone"),)
+
+
+def load_root(tree: Tree, item: Item) -> None:
+    """Add the top of a subtree. A missing parent gets the ACL of /zookeeper, so that it opens nothing."""
+    parent = parent_of(item.path)
+    if parent not in tree.nodes:
+        _create(tree, parent, b"", tree.acls.get(b"/zookeeper"))
+    _add_child(tree, item)
+
+
+def load(tree: Tree, item: Item) -> None:
+    """Add a znode that its parent's Stat counts already."""
+    path, node, acl, created, kind = item
+    tree.replace(path, node)
+    tree.link(path, parent_of(path), NO_OWNER)
+    if acl is not None:
+        tree.acls[path] = tree.interned(acl)
+        tree.keyspace_bytes += keyspace.acl_bytes(acl)
+        tree.dirty.acls.add(path)
+    if created is not None:
+        tree.created[path] = created
+        tree.dirty.created.add(path)
+    if kind is not None:
+        tree.kinds[path] = kind
+        tree.dirty.kinds.add(path)
+    if tree.quotas:
+        quota.count(tree, path, 1, data_bytes_of(node))
+    quota.limits_changed(tree, path)
+    assert tree.tenants is not None, "a cell that takes part in a move has tenants"
+    tree.tenants.changed(path, 1, data_bytes_of(node))
+
+
+def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
+    """Remove those of these znodes of a tenant that are there and have no children."""
+    roots, first_event = roots_of(name), len(tree.events)
+    for path in paths:
+        tree.pulse()
+        if path not in roots and path in tree.nodes and path not in tree.children:
+            remove_node(tree, path)
+    tree.history.forget(tree.zxid)
+    del tree.events[first_event:]
+    for path in paths:
+        if path in roots and path in tree.nodes and path not in tree.children:
+            remove_node(tree, path)
+            del tree.events[-2]  # its own, which would use up the watch of a client that waits for it to appear
+
+
+def post_notice(tree: Tree, name: bytes, placement: Placement) -> None:
+    """Show a tenant's record in /zookeeper/moves/NAME."""
+    fields = {
+        "phase": placement.phase,
+        "move": f"{placement.move_id:016x}",
+        "aborted": placement.is_aborted,
+        "peer": placement.peer_url,
+        "generation": placement.generation,
+    }
+    path, text = NOTICES + b"/" + name, json.dumps(fields).encode()
+    if NOTICES not in tree.nodes:
+        _create(tree, NOTICES, b"", _READ_ONLY)
+    before = tree.nodes.get(path)
+    if before is None:
+        _create(tree, path, text, _READ_ONLY)
+        return
+    node, acl = with_data(before, encode_buffer(text), tree.zxid, tree.time_ms), tree.acls.get(path)
+    tree.replace(path, node)
+    tree.history.add((tree.zxid, tree.time_ms, DATA_CHANGED, path, before, node, acl, b""))
+    tree.events.append((DATA_CHANGED, path, acl))
+
+
+def _create(tree: Tree, path: bytes, data: bytes, acl: Acls | None) -> None:
+    node = encode_buffer(data) + new_stat(tree.zxid, tree.time_ms, NO_OWNER, len(data))
+    tree.events.append((CREATED, path, acl))
+    _add_child(tree, Item(path, node, acl, None, None))
+
+
+def _add_child(tree: Tree, item: Item) -> None:
+    parent = parent_of(item.path)
+    parent_node = tree.nodes[parent]
+    tree.replace(parent, with_child_created(parent_node, tree.zxid))
+    tree.created[parent] = next_count(tree.created.get(parent, 0))
+    tree.dirty.created.add(parent)
+    load(tree, item)
+    tree.history.add((tree.zxid, tree.time_ms, CREATED, item.path, b"", item.node, item.acl, parent_node[PARENT_END]))
+    tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
