@@ -27,6 +27,7 @@ from znoded.tree.commands import (
     with_time,
 )
 from znoded.tree.migration.commands import BARRIER
+from znoded.tree.moves.commands import END_SESSIONS
 from znoded.tree.rows import Row, copy_rows
 from znoded.tree.tree import CLIENT_OPS
 from znoded.zab_raft.peers.connection import PeerConnection
@@ -38,7 +39,7 @@ log = Logger()
 
 #: The commands that a proxy may propose. Terms, membership, expiries and sweeps are for the leader to decide.
 ALLOWED_OPS = {
-    Kind.PROPOSE: frozenset({*CLIENT_OPS, RECEIPTS, BARRIER} - {DECIDED_RECONFIG, int(Op.RECONFIG)}),
+    Kind.PROPOSE: frozenset({*CLIENT_OPS, RECEIPTS, BARRIER, END_SESSIONS} - {DECIDED_RECONFIG, int(Op.RECONFIG)}),
     Kind.ATTACH: frozenset({ATTACH}),
     Kind.CHANGE: frozenset({int(Op.RECONFIG)}),
 }
