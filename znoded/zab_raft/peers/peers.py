@@ -465,7 +465,7 @@ class Peers:
             connection.send(frame(listing.line.encode() if listing else b""))
             return
         answer = self._answer_to(connection, other)
-        if isinstance(answer, Seeded) and connection.hello.versions.supported < Level.ONE_ENGINE:
+        if isinstance(answer, Seeded) and connection.hello.versions.supported < self.levels.supported:
             answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
         if isinstance(answer, Denied):
             self._refusals.add(connection.host, f"member {other.number} at {connection.where}", answer.reason)
