@@ -1,0 +1,153 @@
+"""Real proxies and feeds in one process, on a fake clock, with connections that a test can hold up."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from twisted.internet.defer import fail, succeed
+from twisted.internet.error import ConnectionRefusedError
+from twisted.internet.testing import MemoryReactorClock
+
+from tests.server.harness import Client, HandReplica, Transport, ping
+from znoded.config import parse
+from znoded.config.proxy_file import load_proxy
+from znoded.proxy.link import Route
+from znoded.proxy.proxy import Proxy
+from znoded.proxy.upstream import Upstream
+from znoded.server.feed.listener import proxy_acceptor
+from znoded.server.member import Member
+
+STEP_S = 0.025
+
+
+class Log(HandReplica):
+    """Commits by itself, unless a test says that there is no leader."""
+
+    cluster_id = "11" * 16
+    has_leader = True
+
+    def confirm_reads(self, then):
+        self._reactor.callLater(0, then, self.has_leader)
+
+    def tell_leader(self, payload):
+        self.machine.told(payload)
+
+
+class Pipe:
+    """A connection. What the upstream sends does not arrive while it `is_held`."""
+
+    def __init__(self, proxy_end, upstream_end):
+        self.is_held = self.is_lost = False
+        self.proxy_end, self.upstream_end = proxy_end, upstream_end
+        upstream_end.makeConnection(Transport())
+        proxy_end.makeConnection(Transport())
+
+    def pump(self):
+        ends = self.proxy_end, self.upstream_end
+        has_moved = False
+        for source, target in ends, ends[::-1]:
+            if (data := source.transport.value()) and not (self.is_held and target is self.proxy_end):
+                source.transport.clear()
+                has_moved = True
+                if not target.transport.disconnecting:
+                    target.dataReceived(data)
+        if any(end.transport.disconnecting for end in ends):
+            self.lose()
+        return has_moved
+
+    def lose(self):
+        if not self.is_lost:
+            self.is_lost = True
+            self.proxy_end.connectionLost()
+            self.upstream_end.connectionLost()
+
+
+class Site:
+    """What `Client` takes for a house."""
+
+    def __init__(self, net, front_end):
+        self.net, self.clock, self.member = net, net.clock, front_end
+
+    def client(self, timeout_ms=30_000):
+        client = Client(self, "127.0.0.1")
+        client.shake(timeout_ms=timeout_ms)
+        self.net.settle()
+        client.timeout_ms = client.established()
+        return client
+
+    def ask(self, client, *frames):
+        client.send(*frames)
+        self.net.settle()
+        return client.replies()
+
+
+class Net:
+    """Servers and proxies by address."""
+
+    def __init__(self):
+        self.clock = MemoryReactorClock()
+        self.listening = {}
+        self.pipes = []
+        self.logs = []
+        self.fatal = []
+
+    def server(self, *addresses, cluster_id=Log.cluster_id, **keys):
+        member = Member(parse({"proxy": {"listen": "tcp:2889"}}, keys), self.clock, Log)
+        member.replica.cluster_id = cluster_id
+        member.start()
+        member.replica.commit()
+        self.logs.append(member.replica)
+        self.listening |= dict.fromkeys(addresses, member)
+        return Site(self, member)
+
+    def proxy(self, *upstream, at=None, **keys):
+        """It tries the addresses in their order."""
+        keys |= {"proxy.upstream": list(upstream), "proxy.listen": "tcp:2889"}
+        config, own_keys, _ = load_proxy(None, keys)
+        proxy = Proxy(config, self.clock, own_keys, Route(self._connect), self._upstream)
+        self.listening[at] = proxy
+        proxy.start()
+        self.wait(0.2)
+        return Site(self, proxy)
+
+    def _upstream(self, config, reactor, front, _on_fatal, route):
+        return Upstream(config, reactor, front, self.fatal.append, route, shuffle=lambda _order: None)
+
+    def _connect(self, address, factory):
+        front_end = self.listening.get(address)
+        if front_end is None:
+            return fail(ConnectionRefusedError())
+        acceptor = proxy_acceptor(self.clock, front_end.config, front_end.feed)
+        self.pipes.append(Pipe(factory.buildProtocol(None), acceptor.buildProtocol(None)))
+        return succeed(self.pipes[-1].proxy_end)
+
+    def pipe_of(self, site):
+        (pipe,) = (each for each in self.pipes if each.proxy_end is site.member.upstream._link)
+        return pipe
+
+    def settle(self, commits=True):
+        has_moved = True
+        while has_moved:
+            self.clock.advance(0)
+            has_moved = sum(pipe.pump() for pipe in list(self.pipes) if not pipe.is_lost)
+            for log in self.logs:
+                if commits and log.collected and log.has_leader:
+                    log.commit()
+                    has_moved = True
+
+    def wait(self, seconds, each_step=lambda: None):
+        for _ in range(round(seconds / STEP_S)):
+            self.clock.advance(STEP_S)
+            each_step()
+            self.settle()
+
+    def wait_pinging(self, seconds, *clients):
+        self.wait(seconds, partial(_send, clients, ping()))
+        for client in clients:
+            client.frames()
+
+
+def _send(clients, frame):
+    for client in clients:
+        if not client.is_closed:
+            client.send(frame)

@@ -1,0 +1,92 @@
+"""The copy of a tree that a proxy starts from."""
+
+from tests.tree.past import MIB, kept, store, value_at
+from tests.tree.test_checkpoint_tables import Checkpoint, state
+from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, world
+from znoded.jute.ops import Perm
+from znoded.tree import reads
+from znoded.tree.reconfig import CONFIG
+from znoded.tree.rows import copy_rows
+from znoded.tree.sessions import attach_mark, next_attach
+from znoded.tree.tables import take_everything
+
+
+def loaded(rows):
+    checkpoint = Checkpoint()
+    for table, key, value in rows:
+        checkpoint.write({table: {key: value}})
+    return checkpoint.load()
+
+
+def busy(sets=600):
+    """A tree with something in each table, and history in the checkpoint, in blocks and unpacked."""
+    house, client, checkpoint = kept(MIB)
+    client.create(b"/a", acl=world(Perm.ALL & ~Perm.ADMIN))
+    client.create(b"/a/e", flags=EPHEMERAL)
+    client.create(b"/a/s", flags=SEQUENTIAL)
+    client.create_container(b"/c")
+    for number in range(sets):
+        client.set(b"/a", b"%500d" % number)
+        if number == sets * 2 // 3:
+            store(house, checkpoint)
+    return house, client, checkpoint
+
+
+def test_the_copy_is_the_tree_as_it_was_when_it_was_taken():
+    house, client, _ = busy()
+    expected = state(loaded(copy_rows(house.tree, MIB)))
+    assert expected == state(house.tree)
+    rows = copy_rows(house.tree, MIB)
+    client.set(b"/a", b"later")
+    client.create(b"/a/later", flags=SEQUENTIAL)
+    client.close()
+    assert state(loaded(rows)) == expected
+
+
+def test_it_has_every_table_of_a_checkpoint():
+    house, _, _ = busy()
+    assert {table for table, _, _ in copy_rows(house.tree, MIB)} == set(take_everything(house.tree))
+
+
+def test_history_beyond_the_proxys_limit_is_left_out():
+    house, _, _ = busy()
+    tree = house.tree
+    copy = loaded(copy_rows(tree, 0))
+    assert tree.history.oldest < copy.history.oldest < tree.zxid
+    assert state(copy) == state(tree, copy.history.oldest)
+
+
+def test_history_that_is_dropped_meanwhile_is_left_out():
+    house, _, checkpoint = busy()
+    rows = copy_rows(house.tree, MIB)
+    expected = value_at(house.tree.history, b"/a", house.tree.zxid - 1)
+    checkpoint.tables.clear()
+    copy = loaded(rows)
+    assert copy.history.oldest > house.tree.history.oldest
+    assert value_at(copy.history, b"/a", copy.zxid - 1) == expected
+
+
+def test_a_tree_without_history_is_copied():
+    tree = World().tree
+    assert state(loaded(copy_rows(tree, MIB))) == state(tree)
+
+
+def test_a_tree_without_a_checkpoint_stores_its_history_alone():
+    house, client, checkpoint = kept(MIB)
+    client.create(b"/a", b"first")
+    revision = house.tree.zxid
+    for number in range(600):
+        client.set(b"/a", b"%500d" % number)
+        checkpoint.write(house.tree.take_history())
+    assert (house.tree.dirty.nodes, house.tree.dirty_bytes) == ({}, 0)
+    assert b"first" in value_at(house.tree.history, b"/a", revision)
+
+
+def test_a_proxy_shows_another_config_than_it_has():
+    tree = World().tree
+    tree.shown_config = tree.nodes[b"/"]
+    assert reads.get_data(tree, CONFIG, ()) == (0, tree.nodes[b"/"])
+
+
+def test_an_attach_tells_the_mark_of_its_process():
+    assert attach_mark(next_attach(next_attach(0, 3, 7), 255, 0xABCDEF)) == 0xABCDEF
