@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 
 from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
+from znoded.net.bulk_transfer import allow_bulk, fit_reads
 from znoded.net.push import push
 from znoded.net.socket_options import detect_dead_peer
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
@@ -59,6 +60,7 @@ class PeerConnection(TwistedProtocol):
         self._timeout = self._reactor.callLater(HANDSHAKE_TIMEOUT_S, self._timed_out)
 
     def dataReceived(self, data: bytes) -> None:
+        fit_reads(self.transport, len(data))
         try:
             for payload in self._splitter.feed(data):
                 self.on_payload(payload)
@@ -93,6 +95,7 @@ class PeerConnection(TwistedProtocol):
         self._outlet.limit_bytes = limit_bytes
         self._splitter = FrameSplitter(frame_bytes_limit)
         self.on_payload = on_payload
+        allow_bulk(self.transport)
 
     def send(self, frame: bytes) -> bool:
         """Send a whole frame; false if there is no room, or it is closed."""

@@ -1,0 +1,29 @@
+"""Lets a connection between servers move more in one reactor iteration than a client's connection does.
+
+Twisted reads 64 KiB and writes 128 KiB of each connection in an iteration. When thousands of clients make iterations
+long, the replication stream would fall behind by seconds.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from twisted.internet.tcp import Connection
+
+BULK_BYTES = 1 << 20
+USUAL_BYTES = Connection.bufferSize
+
+
+def allow_bulk(transport: Any) -> None:
+    """For a TCP transport, or TLS on one. Without TLS, `fit_reads` has to follow each read."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, Connection):
+        tcp.SEND_LIMIT = BULK_BYTES
+        if tcp is not transport:
+            tcp.bufferSize = BULK_BYTES
+
+
+def fit_reads(transport: Any, received_bytes: int) -> None:
+    """Read into a large buffer only after a full read: allocating one takes longer than a small read does."""
+    if isinstance(transport, Connection):
+        transport.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES else USUAL_BYTES
