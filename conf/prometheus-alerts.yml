@@ -1,11 +1,12 @@
 # Prometheus alert rules for znoded. Add this file to `rule_files`, and scrape every member in a job called `znoded`
-# (only ZnodedMemberDown needs that name). With several clusters, give each its own job, with a name that starts with `znoded`.
+# (only ZnodedMemberDown and ZnodedProxyDown need that name). With several clusters, give each its own job, with a name that starts
+# with `znoded`. Scrape proxies in the job of their cluster, with the target label `role: proxy`.
 # The runbook links are relative to the source tree: put the address of your copy of the docs in front of `docs/`.
 groups:
   - name: znoded
     rules:
       - alert: ZnodedMemberDown
-        expr: up{job=~"znoded.*"} == 0
+        expr: up{job=~"znoded.*", role!="proxy"} == 0
         for: 1m
         labels:
           severity: critical
@@ -115,3 +116,42 @@ groups:
         annotations:
           summary: "The last backup is more than 26 hours old"
           runbook_url: docs/runbooks.md#backup-too-old
+      - alert: ZnodedProxyDown
+        expr: up{job=~"znoded.*", role="proxy"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Proxy {{ $labels.instance }} does not answer"
+          runbook_url: docs/runbooks.md#proxy-down
+      - alert: ZnodedProxyNotServing
+        expr: znoded_proxy_serving == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Proxy {{ $labels.instance }} does not serve clients"
+          runbook_url: docs/runbooks.md#proxy-not-serving
+      - alert: ZnodedNoProxyServing
+        expr: max by (job) (znoded_proxy_serving or up{job=~"znoded.*", role="proxy"} == 0) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No proxy serves clients"
+          runbook_url: docs/runbooks.md#proxy-not-serving
+      - alert: ZnodedProxyLag
+        expr: znoded_proxy_lag_seconds > 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Proxy {{ $labels.instance }} is more than 1 s behind its upstream"
+          runbook_url: docs/runbooks.md#proxy-lag
+      - alert: ZnodedSlowProxiesDropped
+        expr: round(increase(znoded_feed_slow_drops_total[15m])) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps dropping proxies that do not keep up"
+          runbook_url: docs/runbooks.md#proxy-lag

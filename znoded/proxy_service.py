@@ -73,7 +73,7 @@ class ProxyService(FrontEndService):
         """It counts as started before it has an upstream: the members may be started only after it."""
         config, reactor = self._config, self._reactor
         self._front_end = proxy = Proxy(config, reactor, self._own_keys)
-        access = OperatorAccess(None, config.auth)
+        access = OperatorAccess(None, lambda: proxy.config.auth)
         self._operators = OperatorListeners(
             proxy.words.server, reactor, partial(garbage_figures, self._garbage), lambda: api_figures(self._api)
         )

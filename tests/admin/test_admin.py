@@ -188,7 +188,7 @@ def test_a_probe_that_gave_up_is_not_answered() -> None:
 def test_a_page_that_is_not_there_is_not_found(site: AdminSite) -> None:
     assert get(site, "nothing/at/all") == (
         404,
-        "No such page. There are /healthz, /readyz, /metrics, /commands, /backup; POST to /backup.\n",
+        "No such page. There are /healthz, /readyz, /metrics, /commands, /proxies, /backup; POST to /backup.\n",
     )
 
 

@@ -10,6 +10,8 @@ tests:
         values: '1x9'
       - series: 'up{job="znoded", instance="bad"}'
         values: '1x4 0x4'
+      - series: 'up{job="znoded", instance="proxy", role="proxy"}'
+        values: '0x9'
       - series: 'up{job="web", instance="other"}'
         values: '0x9'
     promql_expr_test:
@@ -260,4 +262,94 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedBackupTooOld", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+  - name: ZnodedProxyDown
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded", instance="good", role="proxy"}'
+        values: '1x9'
+      - series: 'up{job="znoded", instance="bad", role="proxy"}'
+        values: '1x4 0x4'
+      - series: 'up{job="znoded", instance="member"}'
+        values: '0x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedProxyDown", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedProxyDown", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedProxyDown", alertstate="firing", severity="warning", job="znoded", instance="bad", role="proxy"}'
+            value: 1
+  - name: ZnodedProxyNotServing
+    interval: 1m
+    input_series:
+      - series: 'znoded_proxy_serving{job="znoded", instance="good", role="proxy"}'
+        values: '1x6 0 0 1'
+      - series: 'znoded_proxy_serving{job="znoded", instance="bad", role="proxy"}'
+        values: '1x4 0x4'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedProxyNotServing", alertstate="firing"}
+        eval_time: 6m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedProxyNotServing", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedProxyNotServing", alertstate="firing", severity="warning", job="znoded", instance="bad", role="proxy"}'
+            value: 1
+  - name: ZnodedNoProxyServing
+    interval: 1m
+    input_series:
+      - series: 'znoded_proxy_serving{job="znoded-good", instance="a", role="proxy"}'
+        values: '1x9'
+      - series: 'up{job="znoded-good", instance="b", role="proxy"}'
+        values: '0x9'
+      - series: 'znoded_proxy_serving{job="znoded-bad", instance="a", role="proxy"}'
+        values: '1x4 0x4'
+      - series: 'up{job="znoded-bad", instance="a", role="proxy"}'
+        values: '1x9'
+      - series: 'up{job="znoded-bad", instance="b", role="proxy"}'
+        values: '0x9'
+      - series: 'up{job="znoded-no-proxies", instance="member"}'
+        values: '0x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedProxyLag
+    interval: 1m
+    input_series:
+      - series: 'znoded_proxy_lag_seconds{job="znoded", instance="good", role="proxy"}'
+        values: '1x9'
+      - series: 'znoded_proxy_lag_seconds{job="znoded", instance="bad", role="proxy"}'
+        values: '0x4 1.1x4'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedProxyLag", alertstate="firing"}
+        eval_time: 6m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedProxyLag", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedProxyLag", alertstate="firing", severity="warning", job="znoded", instance="bad", role="proxy"}'
+            value: 1
+  - name: ZnodedSlowProxiesDropped
+    interval: 1m
+    input_series:
+      - series: 'znoded_feed_slow_drops_total{job="znoded", instance="good"}'
+        values: '0x19 1 2x10'
+      - series: 'znoded_feed_slow_drops_total{job="znoded", instance="bad"}'
+        values: '0x19 1 2 3x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedSlowProxiesDropped", alertstate="firing"}
+        eval_time: 21m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedSlowProxiesDropped", alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedSlowProxiesDropped", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
             value: 1

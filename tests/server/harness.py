@@ -55,6 +55,9 @@ class HandReplica:
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         raise AssertionError("a standalone member does not wait for a read index")
 
+    def report_proxies(self, report: bytes) -> None:
+        pass
+
     def keep_alive(self) -> None:
         self.pulses += 1
 

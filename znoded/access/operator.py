@@ -11,6 +11,7 @@ import hmac
 import os
 import secrets
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
@@ -53,11 +54,17 @@ def password_credentials(authorization: bytes) -> bytes:
 class OperatorAccess:
     """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
-    def __init__(self, data_dir: str | None, auth: AuthConfig) -> None:
+    def __init__(self, data_dir: str | None, auth: AuthConfig | Callable[[], AuthConfig]) -> None:
+        """A proxy gives a function for `auth`, because it inherits the superusers from its cluster after the start."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
         self._complaints = Complaints(lambda: int(time.monotonic() * 1000))
+
+    @property
+    def auth(self) -> AuthConfig:
+        """The settings in force."""
+        return self._auth() if callable(self._auth) else self._auth
 
     def log_refusal(self, request: Any, why: str) -> None:
         """Log that the credentials of a request were refused, at a limited rate."""
@@ -93,18 +100,18 @@ class OperatorAccess:
 
     def certificate_identities(self, request: Any) -> tuple[Identity, ...]:
         """What the client's certificate proves."""
-        return certificate_identities(getattr(request, "transport", None), self._auth)
+        return certificate_identities(getattr(request, "transport", None), self.auth)
 
     def ticket_identities(self, request: Any) -> tuple[Identity, ...]:
         """What `Authorization: Negotiate` proves; nothing without that or without Kerberos. Raises KerberosFailure."""
         scheme, _, value = (request.getHeader(b"authorization") or b"").strip().partition(b" ")
-        if scheme.lower() != b"negotiate" or self._auth.kerberos is None:
+        if scheme.lower() != b"negotiate" or self.auth.kerberos is None:
             return ()
         if not hasattr(request, "kerberos_name"):  # kept, because a token is accepted only once
-            request.kerberos_name, answer = accept_negotiate(value.strip(), self._auth.kerberos)
+            request.kerberos_name, answer = accept_negotiate(value.strip(), self.auth.kerberos)
             if answer:
                 request.setHeader(b"www-authenticate", b"Negotiate " + answer)
-        return with_superuser((b"sasl", request.kerberos_name), self._auth)
+        return with_superuser((b"sasl", request.kerberos_name), self.auth)
 
     def proves_superuser(self, request: Any) -> bool:
         """Whether a request comes with the certificate or the Kerberos ticket of a superuser."""
@@ -113,10 +120,10 @@ class OperatorAccess:
         return False
 
     def _is_superuser(self, user_password: bytes) -> bool:
-        digest = self._auth.super_digest
+        digest = self.auth.super_digest
         if digest is not None and hmac.compare_digest(digest_id(user_password), digest.encode()):
             return True
-        return SUPER in sasl_identities(user_password, self._auth)
+        return SUPER in sasl_identities(user_password, self.auth)
 
     def _token(self) -> bytes:
         try:

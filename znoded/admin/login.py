@@ -56,6 +56,7 @@ class Login:
     def __init__(self, config: Config, access: OperatorAccess) -> None:
         self._config = config
         self._schemes = config.admin.require
+        self._usable_schemes = tuple(each for each in self._schemes if each != "token" or access.has_token)
         self._access = access
 
     def is_operator(self, request: Any) -> bool:
@@ -70,7 +71,7 @@ class Login:
             return None
         authorization = request.getHeader(b"authorization")
         if authorization is None:
-            return Refused("a login is required", self._schemes)
+            return Refused("a login is required", self._usable_schemes)
         try:
             if self._accepts(request, authorization):
                 return None
@@ -78,10 +79,10 @@ class Login:
         except KerberosFailure as failure:
             why = str(failure)
         self._access.log_refusal(request, why)
-        return Refused("the credentials are wrong", self._schemes)
+        return Refused("the credentials are wrong", self._usable_schemes)
 
     def _accepts(self, request: Any, authorization: bytes) -> bool:
-        schemes, auth = self._schemes, self._config.auth
+        schemes, auth = self._schemes, self._access.auth
         if "token" in schemes and self._access.is_token(authorization):
             return True
         if "kerberos" in schemes and self._access.ticket_identities(request):

@@ -16,7 +16,7 @@ from znoded.admin.site import Pages, add_status_pages
 from znoded.admin.znodes import Znodes
 from znoded.server.front_end import FrontEnd
 
-MEMBER_PAGES = (b"backup", b"leader", b"members", b"migration")
+MEMBER_PAGES = (b"backup", b"leader", b"members", b"migration", b"tenant-move")
 
 
 class AskAMember(Resource):

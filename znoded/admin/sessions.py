@@ -25,7 +25,7 @@ from znoded.admin.json_routes import (
 from znoded.net.wall_clock import wall_ms
 from znoded.server.front_end import FrontEnd
 from znoded.tree.proposals import expire_session
-from znoded.tree.sessions import Session, as_long, attach_member
+from znoded.tree.sessions import AT_A_PROXY, Session, as_long, attach_member
 
 log = Logger()
 
@@ -44,7 +44,7 @@ def session_text(session_id: int) -> str:
 
 
 class Sessions(JsonRoutes):
-    """Every member knows every session and its member. Only that member knows the client's address."""
+    """Every member knows every session and its member. Only that member or proxy knows the client's address."""
 
     def __init__(self, member: FrontEnd, reactor: Any, access: OperatorAccess) -> None:
         super().__init__({("GET", ""): self._list, ("POST", "expire"): self._expire}, access)
@@ -72,7 +72,7 @@ class Sessions(JsonRoutes):
             size_bytes += sum(map(len, page[-1]["ephemerals"]))
             if size_bytes >= PAGE_BYTES:
                 break
-        number = None if member.words.server.is_proxy else member.config.member
+        number = None if member.config.is_proxy else member.config.member
         return {"member": number, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
 
     def _shown(self, session: Session, viewer: Viewer, paths_most: int) -> Answer:
@@ -83,11 +83,13 @@ class Sessions(JsonRoutes):
         if connection is not None:
             address = f"[{connection.host}]" if ":" in connection.host else connection.host
             address += f":{connection.port}"
+        number = attach_member(session.attach)
         owned = session.ephemerals or ()
         paths = [path for path in islice(owned, paths_most) if viewer.may_find(tree, path)]
         return {
             "id": session_text(session.id),
-            "member": attach_member(session.attach),
+            "member": None if number == AT_A_PROXY else number,
+            "at_proxy": number == AT_A_PROXY,
             "address": address,
             "timeout_ms": session.timeout_ms,
             "ephemeral_count": len(owned),
@@ -102,6 +104,9 @@ class Sessions(JsonRoutes):
 
     async def _expire(self, request: Any) -> Answer:
         member, client = self._member, getattr(request.getClientAddress(), "host", "a Unix socket")
+        if member.config.is_proxy:
+            message = "this is a proxy, which may not expire sessions; use the admin listener of a member"
+            raise RouteError(HTTPStatus.MISDIRECTED_REQUEST, "not_a_member", message)
         number = number_parameter(request, "id", most=ID_MOST)
         if number is None:
             raise bad_request("id is required: POST /sessions/expire?id=0x100...")

@@ -15,6 +15,7 @@ from znoded.admin.health import Health, LookAtReadiness, Readiness
 from znoded.admin.login import Login
 from znoded.admin.members import Members
 from znoded.admin.metrics import Metrics
+from znoded.admin.proxies import Proxies
 from znoded.net.hosts import is_known
 from znoded.status.four_letter_words import Words
 
@@ -74,11 +75,12 @@ class AdminSite(OperatorSite):
 
 
 def add_status_pages(root: Pages, words: Words, metrics: Collector, readiness: LookAtReadiness) -> None:
-    """Health, metrics and commands, which members and proxies both have."""
+    """Health, metrics, commands and the list of proxies, which members and proxies both have."""
     root.putChild(b"healthz", Health())  # type: ignore[no-untyped-call]
     root.putChild(b"readyz", Readiness(readiness))
     root.putChild(b"metrics", Metrics(metrics))
     root.putChild(b"commands", Commands(words))
+    root.putChild(b"proxies", Proxies(words.server))
 
 
 def admin_pages(

@@ -23,6 +23,7 @@ def cluster_view(member: FrontEnd, viewer: Viewer) -> Fields:
     if not member.serving:
         return view
     return view | {
+        "proxies": server.proxies(),
         "has_leader": server.has_leader,
         "mode": server.mode,
         "writable": member.backend.writable,

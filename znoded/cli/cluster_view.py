@@ -1,4 +1,4 @@
-"""The state of a whole cluster: the membership from one admin listener, and each member's `mntr` and `srvr`."""
+"""The state of a whole cluster: members and proxies from one admin listener, and each member's `mntr` and `srvr`."""
 
 from __future__ import annotations
 
@@ -42,6 +42,8 @@ class MemberView:
     #: Of znoded, from `envi`. The version among the figures is that of the ZooKeeper whose protocol it speaks.
     release: str | None = None
     figures: dict[str, str] = field(default_factory=dict)
+    #: The server that was asked is a proxy, and so no member.
+    is_proxy: bool = False
 
     @property
     def name(self) -> str:
@@ -53,6 +55,18 @@ class MemberView:
         with suppress(KeyError, ValueError):
             return int(self.figures[key], 0)
         return None
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyView:
+    """A proxy as the server above it reports it. `upstream` names the member or proxy that it follows."""
+
+    name: str
+    address: str
+    upstream: str
+    connections: int
+    lag_ms: int
+    version: str
 
 
 @dataclass(slots=True)
@@ -67,6 +81,11 @@ class ClusterView:
     def leader(self) -> MemberView | None:
         """The leader, or the standalone server."""
         return next((each for each in self.members if each.mode in ("leader", "standalone")), None)
+
+    @property
+    def has_only_proxies(self) -> bool:
+        """Whether no member was asked, so that nothing is known of the leader."""
+        return all(each.is_proxy for each in self.members)
 
     @property
     def spare_voters(self) -> int:
@@ -111,13 +130,33 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
     return view
 
 
+def proxies_of(admin: AdminClient) -> list[ProxyView]:
+    """Those of the whole cluster; at a proxy, those below it. Raises ClickException."""
+    try:
+        listed = admin.json("GET", "/proxies")["proxies"]
+    except AdminError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []  # an older release
+    return [
+        ProxyView(each["name"], each["address"], _upstream(each), each["connections"], each["lag_ms"], each["version"])
+        for each in listed
+    ]
+
+
+def _upstream(proxy: dict[str, Any]) -> str:
+    return str(proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}"))
+
+
 def _membership(admin: AdminClient) -> ClusterView:
     try:
         answer = admin.json("GET", "/members")
     except AdminError as error:
+        if error.status == HTTPStatus.MISDIRECTED_REQUEST:
+            return ClusterView([_proxy(admin)])
         if error.status != HTTPStatus.NOT_FOUND:
             raise
-        return ClusterView([_standalone(admin)])
+        return ClusterView([_single(admin)])
     members = [
         MemberView(
             each["number"],
@@ -136,7 +175,14 @@ def _membership(admin: AdminClient) -> ClusterView:
     return ClusterView(members, answer["term"], any(each["phase"] != each["role"] for each in answer["members"]))
 
 
-def _standalone(admin: AdminClient) -> MemberView:
+def _proxy(admin: AdminClient) -> MemberView:
+    view, own = _single(admin), admin.json("GET", "/proxies")["proxy"]
+    view.figures |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
+    view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
+    return view
+
+
+def _single(admin: AdminClient) -> MemberView:
     monitor, server = admin.json("GET", "/commands/monitor"), admin.json("GET", "/commands/srvr")
     port = admin.json("GET", "/commands/conf").get("client_port", -1)
     figures = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
@@ -163,15 +209,23 @@ def _ask(connection: Connection, member: MemberView) -> None:
         member.figures = figures_of(connection, member.address)
         release = re.search(r"^znoded\.version=(.*)$", _quick(connection).word(member.address, b"envi"), re.MULTILINE)
         member.release = release[1] if release else None
+        member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.figures)
     except OSError as error:
         member.note = f"client port: {error.strerror or error}"
     else:
         member.note = "" if member.figures else "client port: not serving requests"
     if member.number is None:
         member.mode = member.figures.get("server_state", "")
-        member.is_voter = member.mode != "observer"
+        member.is_voter = member.mode != "observer" and not member.is_proxy
         member.problem, member.note = member.note, ""
     member.problem = member.problem or _problem_in(member.figures)
+
+
+def _is_proxy(connection: Connection, address: tuple[str, int], figures: dict[str, str]) -> bool:
+    """`mntr` tells while the proxy serves, `conf` also while it is cut off. Raises OSError."""
+    if "proxy_name" in figures or figures.get("server_state") in ("leader", "follower", "standalone"):
+        return "proxy_name" in figures
+    return "proxy=true" in _quick(connection).word(address, b"conf").splitlines()
 
 
 def _problem_in(figures: dict[str, str]) -> str:
@@ -179,7 +233,9 @@ def _problem_in(figures: dict[str, str]) -> str:
         return "refuses writes: disk full, or stopping"
     if figures.get("stalled") == "1":
         return "stalled, or under repair"
-    return "read-only: no quorum" if figures.get("server_state") == "read-only" else ""
+    if figures.get("server_state") != "read-only":
+        return ""
+    return "read-only: cut off from the cluster" if "proxy_name" in figures else "read-only: no quorum"
 
 
 def cluster_options(command: Command) -> Command:

@@ -118,6 +118,8 @@ def _refuse_unused(probe: bool) -> None:
 def _require_redundancy(view: ClusterView) -> MemberView:
     """The leader, if the cluster would keep its quorum without it."""
     voters = [member for member in view.members if member.is_voter]
+    if view.has_only_proxies:
+        raise click.ClickException("refusing the drill: --admin names a proxy; give the admin listener of a member")
     if view.leader is None:
         raise click.ClickException("refusing the drill: the cluster has no leader")
     if view.is_changing:

@@ -66,7 +66,8 @@ def _add_addresses(connection: Connection, admin: AdminClient, found: list[Any])
 def _row(session: Any) -> tuple[object, ...]:
     count, paths = session["ephemeral_count"], session["ephemerals"][:PATHS_SHOWN]
     shown = " ".join([*paths, *([f"(+{count - len(paths)})"] if count > len(paths) else [])])
-    return session["id"], session["member"], session["address"], session["timeout_ms"], count, shown or None
+    member = "proxy" if session.get("at_proxy") else session["member"]
+    return session["id"], member, session["address"], session["timeout_ms"], count, shown or None
 
 
 @click.command()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
+
 import click
 from rich.filesize import decimal
 
 from znoded.cli.admin_client import AdminClient, admin_options
-from znoded.cli.cluster_view import ClusterView, MemberView, cluster_options, look
+from znoded.cli.cluster_view import ClusterView, MemberView, ProxyView, cluster_options, look, proxies_of
 from znoded.cli.output import Coloured, counted, json_option, print_json, print_line, print_table
 from znoded.cli.zk_client import Connection, address_text
 
@@ -25,6 +27,7 @@ HEADINGS = (
     "VERSION",
     "HEALTH",
 )
+PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
 _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
 
 
@@ -32,13 +35,15 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 @json_option
 @cluster_options
 def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
-    """Show the leader, the redundancy and each member. Exits with 1 if one is unhealthy or there is no leader.
+    """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    With --hosts alone it asks only those servers, which may be ZooKeeper.
+    With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
+    with 1 unless all of them serve.
     """
     view = look(connection, admin)
     leader = view.leader
-    is_healthy = leader is not None and not any(member.problem for member in view.members)
+    proxies = proxies_of(admin) if admin else []
+    is_healthy = (leader is not None or view.has_only_proxies) and not any(member.problem for member in view.members)
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
@@ -50,7 +55,8 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             "term": view.term,
             "failures_tolerated": spare,
         }
-        print_json({**head, **totals, **sizes, "members": [_fields(member) for member in view.members]})
+        servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
+        print_json({**head, **totals, **sizes, **servers})
         return int(not is_healthy)
     print_line(_headline(view, is_healthy), "green" if is_healthy else "red")
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
@@ -59,10 +65,32 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
         facts.append(f"keyspace {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
     print_line(", ".join(facts))
     print_table(HEADINGS, map(_row, view.members))
+    if proxies:
+        _print_proxies(proxies)
     return int(not is_healthy)
 
 
+def _print_proxies(proxies: list[ProxyView]) -> None:
+    clients = counted(sum(each.connections for each in proxies), "client")
+    print_line(f"{len(proxies)} {'proxy' if len(proxies) == 1 else 'proxies'} with {clients}")
+    rows = ((each.name, each.address, each.upstream, each.connections, each.lag_ms, each.version) for each in proxies)
+    print_table(PROXY_HEADINGS, rows)
+
+
+def _proxy_headline(proxies: list[MemberView]) -> str:
+    serving = sum(not each.problem for each in proxies)
+    health = "healthy" if serving == len(proxies) else "degraded" if serving else "unavailable"
+    if len(proxies) > 1:
+        return f"{health}: {serving} of {len(proxies)} proxies serve"
+    figures = proxies[0].figures
+    name, upstream = figures.get("proxy_name", proxies[0].name), figures.get("proxy_upstream")
+    state = "does not serve" if not serving else f"follows {upstream}" if upstream else "serves"
+    return f"{health}: proxy {name} {state}"
+
+
 def _headline(view: ClusterView, is_healthy: bool) -> str:
+    if view.has_only_proxies:
+        return _proxy_headline(view.members)
     leader = view.leader
     if leader is None:
         return "unavailable: no leader" + ("" if view.term is not None else " among these servers")
@@ -84,7 +112,7 @@ def _row(member: MemberView) -> tuple[object, ...]:
     return (
         member.number,
         member.address and address_text(*member.address),
-        Coloured(member.mode or None, "bold" if member.mode == "leader" else ""),
+        Coloured(_role(member), "bold" if member.mode == "leader" else ""),
         member.count("zxid"),
         member.lag_entries,
         member.count("num_alive_connections"),
@@ -96,6 +124,10 @@ def _row(member: MemberView) -> tuple[object, ...]:
     )
 
 
+def _role(member: MemberView) -> str | None:
+    return "proxy" if member.is_proxy else member.mode or None
+
+
 def _duration(seconds: int) -> str:
     units = ((86_400, "d"), (3_600, "h"), (60, "m"))
     return next((f"{seconds // size}{unit}" for size, unit in units if seconds >= 2 * size), f"{seconds}s")
@@ -105,7 +137,7 @@ def _fields(member: MemberView) -> dict[str, object]:
     return {
         "number": member.number,
         "client": member.address and address_text(*member.address),
-        "role": member.mode or None,
+        "role": _role(member),
         "revision": member.count("zxid"),
         "lag_entries": member.lag_entries,
         "connections": member.count("num_alive_connections"),

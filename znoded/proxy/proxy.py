@@ -57,7 +57,8 @@ class Proxy(FrontEnd):
 
     @property
     def name(self) -> str:
-        return self.config.proxy.name or self.address
+        """Without control characters, since `mntr` has it on a line."""
+        return "".join(filter(str.isprintable, self.config.proxy.name or "")) or self.address
 
     @property
     def address(self) -> str:
@@ -69,12 +70,17 @@ class Proxy(FrontEnd):
         own = ProxyStatus(self.name, self.address, __version__, len(self.admission), self.upstream.lag_ms, "")
         return [own, *(each._replace(via=each.via or own.name) for each in self.feed.proxies())]
 
+    @property
+    def fault(self) -> str:
+        """Why it takes no new clients; empty if it does."""
+        if self.is_draining:
+            return DRAINING
+        return self._missing() if self.turns_clients_away else self.upstream.fault
+
     def look_at_readiness(self) -> Deferred[str]:
         """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
-        if self.is_draining:
-            return succeed(DRAINING)
-        if self.turns_clients_away:
-            return succeed(self._missing())
+        if self.is_draining or self.turns_clients_away:
+            return succeed(self.fault)
         return self._readiness.look()
 
     def _missing(self) -> str:

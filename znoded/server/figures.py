@@ -16,6 +16,7 @@ from twisted.internet.interfaces import ISSLTransport
 from znoded.config import Config
 from znoded.net.histogram import Histogram
 from znoded.server.connection import ClientConnection
+from znoded.server.feed.wire import ProxyStatus
 from znoded.server.front_end import FrontEnd
 from znoded.server.sessions import SessionTracker
 from znoded.server.tenant_figures import tenant_figures
@@ -59,6 +60,7 @@ class Figures(ABC):
         yield from self._client_figures()
         yield from self._tree_figures()
         yield from tenant_figures(self._member)
+        yield from self._feed_figures()
 
     @property
     @abstractmethod
@@ -68,6 +70,10 @@ class Figures(ABC):
     @abstractmethod
     def overview(self) -> dict[str, object]:
         """What the web page shows of the back end; asked also while it is not `serving`."""
+
+    def proxies(self) -> list[dict[str, object]]:
+        """Those below this process."""
+        return listed_proxies(self._member.feed.proxies(), None)
 
     def histograms(self) -> dict[str, Histogram]:
         """Those that the web page draws."""
@@ -127,6 +133,12 @@ class Figures(ABC):
         yield Counter("connection_refused_zxid_ahead", handshake.zxid_ahead_count, "Clients that saw a higher zxid")
         yield Counter("sessionless_connections_expired", admission.overstayed_count, "Connections without a handshake")
         yield Counter("stale_sessions_expired", member.sessions.expired_count, "Sessions that this member expired")
+
+    def _feed_figures(self) -> Iterator[Figure]:
+        feed = self._member.feed
+        yield Gauge("feed_proxies", sum(not each.via for each in feed.proxies()), "Proxies that follow this process")
+        yield Counter("feed_snapshots", feed.snapshot_count, "Snapshots that it began to send to proxies")
+        yield Counter("feed_slow_drops", feed.dropped_count, "Proxies disconnected because they did not keep up")
 
     def _tree_figures(self) -> Iterator[Figure]:
         tree = self._member.tree
@@ -232,6 +244,11 @@ class Figures(ABC):
         """Zero the packet counts and latencies of every connection."""
         for connection in self._member.admission:
             connection.stats.reset()
+
+
+def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[dict[str, object]]:
+    """The rows of `/proxies`, by name. `member` is the number of the member that they are below."""
+    return [{**status._asdict(), "member": member} for status in sorted(statuses)]
 
 
 def _first_port(addresses: Iterable[Any]) -> int:

@@ -98,6 +98,10 @@ class Member(FrontEnd):
         reached = ", ".join(f"member {status.number}" for status in voters if status.connected)
         return f"a quorum needs {len(voters) // 2 + 1} of {len(voters)} voters; reachable: {reached or 'none'}"
 
+    def _tick(self) -> None:
+        super()._tick()
+        self.figures.cluster_proxies.tick(self.monotonic_ms())
+
     # ---- CellMachine
 
     @property
@@ -170,6 +174,10 @@ class Member(FrontEnd):
     def usage_reported(self, raft_id: int, payload: bytes) -> None:
         """CellMachine: another member served tenants, or one of its proxies did."""
         self.feed.usage_from_above(raft_id, payload)
+
+    def proxies_reported(self, raft_id: int, report: bytes) -> None:
+        """CellMachine: these proxies follow another member."""
+        self.figures.cluster_proxies.reported(raft_id, report, self.monotonic_ms())
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         super().apply_batch(first_index, commands)

@@ -10,9 +10,11 @@ from twisted.internet.address import IPv4Address, IPv6Address
 from znoded.config.addresses import split_address
 from znoded.jute.primitives import Reader
 from znoded.net.histogram import Histogram
-from znoded.server.figures import Figures
+from znoded.server.feed.cluster_proxies import ClusterProxies
+from znoded.server.figures import Figures, listed_proxies
 from znoded.server.front_end import FrontEnd
 from znoded.server.membership import told_members
+from znoded.server.session_reports import report_interval_ms
 from znoded.status.ensemble import Ensemble, Peer
 from znoded.status.figures import Counter, Durations, Figure, Gauge, Text
 from znoded.tree import reconfig
@@ -39,6 +41,8 @@ class MemberFigures(Figures):
     def __init__(self, member: FrontEnd, replica: Replica) -> None:
         super().__init__(member)
         self._replica = replica
+        tick_ms = report_interval_ms(member.config.tick_ms)
+        self.cluster_proxies = ClusterProxies(member.feed.proxies, replica.report_proxies, tick_ms)
         self._leads_since_ms = 0
         self._proposal_sizes = NO_PROPOSAL
 
@@ -58,6 +62,15 @@ class MemberFigures(Figures):
             "fault": replica.stall or replica.disk_fault,
             "leader_changes": replica.timings.leader_changes,
         }
+
+    def proxies(self) -> list[dict[str, object]]:
+        """Those of the whole cluster. The proxies of a member that is out of reach may have moved, and are left out."""
+        if self._replica.standalone or not self.serving:
+            return super().proxies()
+        numbers = {each.raft_id: each.number for each in self._replica.members() if each.connected}
+        lists = {numbers[raft_id]: each for raft_id, each in self.cluster_proxies.elsewhere(numbers).items()}
+        lists[self.config.member] = self._member.feed.proxies()
+        return [proxy for number in sorted(lists) for proxy in listed_proxies(lists[number], number)]
 
     def histograms(self) -> dict[str, Histogram]:
         timings = self._replica.timings

@@ -58,8 +58,12 @@ def _add_samples(family: Metric, figure: Gauge | Counter | Durations) -> None:
 
 
 def member_figures(server: ServerView) -> Iterable[Figure]:
-    """What Prometheus gets of a member. Unlike `mntr`, it goes on without a quorum: that is when it is needed most."""
-    serving = Gauge("serving", int(server.serving and server.has_leader), "1 while reads and writes are served")
+    """What Prometheus gets of a member. Unlike `mntr`, it goes on without a quorum: that is when it is needed most.
+
+    A proxy has another name for `serving`, so that alerts and sums of that one stay about members.
+    """
+    name = "proxy_serving" if server.is_proxy else "serving"
+    serving = Gauge(name, int(server.serving and server.has_leader), "1 while reads and writes are served")
     return (serving, *server.figures()) if server.serving else (serving,)
 
 

@@ -36,8 +36,6 @@ def server_summary(server: ServerView) -> Values:
     }
     if server.proposal_sizes is not None:
         values["Proposal sizes last/min/max"] = "{}/{}/{}".format(*server.proposal_sizes)
-    if server.is_proxy:
-        values["Proxy"] = "true"  # not its name: scripts search this text for "leader"
     return values
 
 
@@ -61,7 +59,7 @@ def configuration(server: ServerView) -> Values:
         "serverId": NO_SERVER_ID if server.is_proxy else config.member,
     }
     if server.is_proxy:
-        values["peerType"] = 1
+        values |= {"peerType": 1, "proxy": "true"}
     ensemble = server.ensemble()
     if ensemble is not None and ensemble.own is not None:
         # ZooKeeper's two limits both stand for how long a member may hear nothing of its leader.

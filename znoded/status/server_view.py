@@ -158,6 +158,9 @@ class ServerView(Protocol):
     def overview(self) -> dict[str, object]:
         """What the web page shows of its back end."""
 
+    def proxies(self) -> list[dict[str, object]]:
+        """The proxies that it knows of, as `/proxies` lists them."""
+
     def histograms(self) -> dict[str, Histogram]:
         """Those that the web page draws; to be asked only while it is `serving`."""
 

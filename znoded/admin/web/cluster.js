@@ -1,4 +1,4 @@
-// The Cluster tab: members, sizes, and charts of what was measured since the page was opened.
+// The Cluster tab: members, proxies, sizes, and charts of what was measured since the page was opened.
 
 import { SPANS_S, chart } from "./chart.js";
 import { badge, card, empty, h, note, table, update } from "./dom.js";
@@ -8,6 +8,7 @@ export const title = "Cluster";
 
 const KEPT_MS = SPANS_S.at(-1) * 1000;
 const GAP_MS = 15000;
+const SHOWN_PROXIES = 200;
 let samples = [];
 let latest = null;
 let redraw = () => {};
@@ -58,25 +59,50 @@ function members(view) {
     view.has_leader && view.cluster.leader !== view.member && note(`Only the leader measures lag: open this page at member ${view.cluster.leader} to see it.`));
 }
 
+function upstreams({ proxy }) {
+  const state = (address) => (address === proxy.upstream ? badge("in use", "good") : h("span.muted", "not in use"));
+  return card("Upstreams", table(["Address", "State"], proxy.upstreams.map((address) => [h("span.mono", address), state(address)])),
+    note("For the members and all proxies of the cluster, open this page at a member."));
+}
+
+function proxies(view) {
+  const upstream = (proxy) => proxy.via || (proxy.member === null ? `This ${view.proxy ? "proxy" : "server"}` : `Member ${proxy.member}`);
+  const rows = view.proxies.slice(0, SHOWN_PROXIES).map((proxy) => [
+    h("b", proxy.name), upstream(proxy), count(proxy.connections), latency(proxy.lag_ms / 1000), h("span.mono", proxy.address), proxy.version,
+  ]);
+  const rest = view.proxies.length - rows.length;
+  return card("Proxies", table(["Proxy", "Upstream", "Connections", "Lag", "Address", "Version"], rows),
+    rest > 0 && note(`${count(rest)} more are not shown; znoded status lists all.`));
+}
+
+function firstTile(view) {
+  const { proxy } = view;
+  if (proxy) return ["Mode", "Proxy", proxy.upstream ? `lag ${latency(proxy.lag_ms / 1000)}, ${plural(proxy.changes, "upstream change")}` : "no upstream"];
+  if (view.standalone) return ["Mode", "Standalone", "one member, no failover"];
+  return ["Leader", view.has_leader ? `Member ${view.cluster.leader}` : "None", `term ${view.cluster.term ?? "unknown"}, ${plural(view.leader_changes, "change")}`];
+}
+
+const here = (view) => `at this ${view.proxy ? "proxy" : "member"}`;
+
 function tiles(view) {
-  const leader = view.has_leader ? `Member ${view.cluster.leader}` : "None";
   const limit = view.keyspace_limit_bytes ? ` of ${size(view.keyspace_limit_bytes)}` : "";
   return h("div.tiles", [
-    view.standalone ? ["Mode", "Standalone", "one member, no failover"] : ["Leader", leader, `term ${view.cluster.term ?? "unknown"}, ${plural(view.leader_changes, "change")}`],
+    firstTile(view),
     ["Znodes", count(view.znodes), size(view.keyspace_bytes) + limit],
     ["Sessions", count(view.sessions), `${plural(view.connections, "connection")} here`],
-    ["Watches", count(view.watches), "at this member"],
+    ["Watches", count(view.watches), here(view)],
     ["Revision", view.revision, `up ${duration(view.uptime_ms)}`],
   ].map(([name, value, detail]) => h("div.card.tile", h("span.muted", name), h("strong", value), h("span.muted", detail))));
 }
 
 function render(view) {
   if (!view) return note("Loading…");
+  if (!view.serving && view.proxy) return upstreams(view);
   if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves. Its log says what it waits for."));
-  return [tiles(view), !view.standalone && members(view), h("div.charts",
-    chart("Requests per second at this member", samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
+  return [tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
+    chart(`Requests per second ${here(view)}`, samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
     chart("Request latency, p99", samples, { reads: (s) => s.reads.p99, writes: (s) => s.writes.p99 }, latency, 0.001),
-    chart("Log latency, p99", samples, { commit: (s) => s.commits.p99, fsync: (s) => s.fsyncs.p99 }, latency, 0.001))];
+    !view.proxy && chart("Log latency, p99", samples, { commit: (s) => s.commits.p99, fsync: (s) => s.fsyncs.p99 }, latency, 0.001))];
 }
 
 export function open(page) {

@@ -10,9 +10,11 @@ const PAGE_SESSIONS = 100;
 const LISTED_PATHS = 3;
 const SINGLE_PATHS = 1000;
 const timeout = (session) => `${rounded(session.timeout_ms / 1000)} s`;
+const server = (session) => (session.at_proxy ? "a proxy" : session.member || "–");
 
 function address(session, here) {
   if (session.address) return h("span.mono", session.address);
+  if (session.at_proxy) return h("span.muted", "known at its proxy");
   return h("span.muted", session.member && session.member !== here ? `known at member ${session.member}` : "no client connection");
 }
 
@@ -27,7 +29,7 @@ function list(answer, after) {
   if (!answer.count) return h("section.card", empty("No sessions", "A session appears here when a client connects."));
   const rows = answer.sessions.map((session) => [
     h("a.mono", { href: href("sessions", `/${session.id}`) }, session.id), address(session, answer.member),
-    session.member || "–", timeout(session), ephemerals(session, LISTED_PATHS),
+    server(session), timeout(session), ephemerals(session, LISTED_PATHS),
   ]);
   return [card(plural(answer.count, "session"), table(["Session", "Client address", "Member", "Timeout", "Ephemerals"], rows)),
     h("div.bar", after && h("a", { href: href("sessions") }, "First page"),
@@ -35,7 +37,7 @@ function list(answer, after) {
 }
 
 function single({ sessions: [session], member }) {
-  return [card("Summary", facts([["Client address", address(session, member)], ["Member", session.member || "–"], ["Timeout", timeout(session)]])),
+  return [card("Summary", facts([["Client address", address(session, member)], ["Member", server(session)], ["Timeout", timeout(session)]])),
     card(plural(session.ephemeral_count, "ephemeral"), note(ephemerals(session, SINGLE_PATHS)))];
 }
 

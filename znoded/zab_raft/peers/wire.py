@@ -60,6 +60,8 @@ class FrameKind(IntEnum):
     CONFIGURED = 10
     #: Bytes, for every member's state machine: what tenants used at the sender.
     USAGE = 15
+    #: Bytes, for every member's state machine: the proxies that follow the sender.
+    PROXIES = 16
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -69,6 +71,7 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.DIGEST: Level.ONE_ENGINE,
     FrameKind.CONFIGURED: Level.ONE_ENGINE,
     FrameKind.USAGE: Level.ONE_ENGINE,
+    FrameKind.PROXIES: Level.TENANT_MOVES,
 }
 
 
@@ -321,6 +324,7 @@ _ENCODERS: dict[FrameKind, Callable[[Any], list[bytes]]] = {
     FrameKind.TELL: _encode_tell,
     FrameKind.CONFIGURED: _encode_tell,
     FrameKind.USAGE: _encode_tell,
+    FrameKind.PROXIES: _encode_tell,
 }
 _OTHER_DECODERS: dict[FrameKind, Callable[[bytes], Any]] = {
     FrameKind.FORWARD: _decode_forward,
@@ -328,6 +332,7 @@ _OTHER_DECODERS: dict[FrameKind, Callable[[bytes], Any]] = {
     FrameKind.TELL: _decode_tell,
     FrameKind.CONFIGURED: _decode_tell,
     FrameKind.USAGE: _decode_tell,
+    FrameKind.PROXIES: _decode_tell,
 }
 #: Frames whose records hold only numbers.
 _NUMBER_FRAMES: dict[FrameKind, tuple[type[Any], str]] = {

@@ -128,6 +128,9 @@ class CellMachine(StateMachine, Protocol):
     def usage_reported(self, raft_id: int, payload: bytes) -> None:
         """Another member sent this with `tell_members`."""
 
+    def proxies_reported(self, raft_id: int, report: bytes) -> None:
+        """Another member sent this with `report_proxies`."""
+
     def plan_change(self, command: bytes) -> Plan | bytes:
         """What a client's change comes to, in the state as it is.
 

@@ -394,8 +394,15 @@ class Replica(Driver):
 
     def tell_members(self, payload: bytes) -> None:
         """Give this to the machines of all other members that are connected (`usage_reported`)."""
+        self._send_to_all(FrameKind.USAGE, payload)
+
+    def report_proxies(self, report: bytes) -> None:
+        """The same for `proxies_reported`, except at members that are too old for it."""
+        self._send_to_all(FrameKind.PROXIES, report)
+
+    def _send_to_all(self, kind: FrameKind, payload: bytes) -> None:
         for raft_id in self.roster.members.keys() - {self._running.id}:
-            self._peers.send(raft_id, FrameKind.USAGE, payload)
+            self._peers.send(raft_id, kind, payload)
 
     def report_file(self, report: bytes) -> None:
         """Tell the leader which members this member's file lists, unless the leader is too old for that."""
@@ -423,6 +430,8 @@ class Replica(Driver):
                 self._file_reports[raft_id] = record
             elif kind is FrameKind.USAGE:
                 self._machine.usage_reported(raft_id, record)
+            elif kind is FrameKind.PROXIES:
+                self._machine.proxies_reported(raft_id, record)
             elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
                 self.transfer_leadership(record[1] if len(record) > 1 else None)
             elif node.role is Role.LEADER:
