@@ -18,7 +18,11 @@ class GatedHouse(House):
         super().__init__(**keys)
         self.rounds: list[Callable[[bool], None]] = []
         self.member.gate = ReadGate(
-            self.clock, self.member.pipeline.serve, self.rounds.append, lambda _connections: None
+            self.clock,
+            self.member.pipeline.serve,
+            self.rounds.append,
+            lambda _connections: None,
+            self.member.config.batch_delays,
         )
 
     def confirm(self) -> None:
@@ -138,6 +142,15 @@ def test_a_read_whose_crowd_stays_away_gets_a_round_of_its_own(house: GatedHouse
     assert client.replies() == []
     house.confirm()
     assert client.replies() == [(2, 0)]
+
+
+@pytest.mark.parametrize("batch_delays", [True, False])
+def test_the_delay_of_a_round_is_measured_and_can_be_switched_off(batch_delays: bool) -> None:
+    house = GatedHouse(batch_delays=batch_delays)
+    just_answered(house, CROWD_CONNECTIONS)[0].send(get_data(2, b"/"))
+    assert len(house.rounds) == (not batch_delays)
+    house.clock.advance(0.002)
+    assert house.member.figures.batch_delays_s()["read"] == pytest.approx(0.002 * batch_delays)
 
 
 def test_a_member_has_not_answered_all_while_a_read_or_a_write_waits(house: GatedHouse, client: Client) -> None:

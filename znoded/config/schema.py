@@ -267,6 +267,8 @@ class Config:
     member: int = key(values.integer(0, 254, ""), 1)
     data_dir: str = field(default_factory=lambda: os.path.abspath("znoded-data"), metadata={"read": values.directory})
     tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000)
+    #: The short waits that make larger batches under load, and SCHED_BATCH.
+    batch_delays: bool = key(values.boolean, True)
     client: ClientConfig = section(ClientConfig)
     auth: AuthConfig = section(AuthConfig)
     audit: AuditConfig = section(AuditConfig)

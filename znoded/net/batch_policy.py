@@ -19,17 +19,18 @@ class BatchPolicy:
     """
 
     def __init__(self) -> None:
-        self._is_batch = False
+        #: Whether it has made the thread's policy SCHED_BATCH.
+        self.is_on = False
         self.switch(False)  # a filter of system calls that ends the process for it does so now, not under load
 
     def switch(self, on: bool) -> None:
         """To SCHED_BATCH, or back to the ordinary policy."""
         with suppress(AttributeError, OSError):
-            if os.sched_getscheduler(0) == _policy(self._is_batch):
+            if os.sched_getscheduler(0) == _policy(self.is_on):
                 os.sched_setscheduler(0, _policy(on), os.sched_param(0))
-                self._is_batch = on
+                self.is_on = on
             else:
-                self._is_batch = False  # a SCHED_BATCH that is found later is somebody else's
+                self.is_on = False  # a SCHED_BATCH that is found later is somebody else's
 
 
 def _policy(is_batch: bool) -> int:

@@ -58,6 +58,7 @@ class Figures(ABC):
         yield Gauge("uptime", self.uptime_ms, "Time since the start, in ms")
         yield from descriptor_figures()
         yield from self._client_figures()
+        yield from self._batching_figures()
         yield from self._tree_figures()
         yield from tenant_figures(self._member)
         yield from self._feed_figures()
@@ -139,6 +140,17 @@ class Figures(ABC):
         yield Gauge("feed_proxies", sum(not each.via for each in feed.proxies()), "Proxies that follow this process")
         yield Counter("feed_snapshots", feed.snapshot_count, "Snapshots that it began to send to proxies")
         yield Counter("feed_slow_drops", feed.dropped_count, "Proxies disconnected because they did not keep up")
+
+    def batch_delays_s(self) -> dict[str, float]:
+        """By its kind, the time spent in each batching delay."""
+        member = self._member
+        return {"read": member.gate.delay.total_s if member.gate else 0.0, "poll": member.moderation.rested_s}
+
+    def _batching_figures(self) -> Iterator[Figure]:
+        for kind, total_s in self.batch_delays_s().items():
+            yield Counter("batch_delay_seconds", total_s, "Time spent waiting for larger batches", {"kind": kind})
+        policy = self._member.batch_policy
+        yield Gauge("sched_batch", int(policy is not None and policy.is_on), "1 while it has switched to SCHED_BATCH")
 
     def _tree_figures(self) -> Iterator[Figure]:
         tree = self._member.tree

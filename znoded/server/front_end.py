@@ -52,17 +52,19 @@ class FrontEnd(MemberState):
         self.pipeline = Pipeline(self, self.handshake)
         self.migration = MigrationListener(self, reactor, self.handshake, self.track_sessions)
         self.delivery = Delivery(self, self.pipeline, self.handshake, self.migration)
-        self._moderation = Moderation(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
-        self.poller = SocketPoller(reactor, self._moderation.serve)
+        self.moderation = Moderation(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
+        self.poller = SocketPoller(reactor, self.moderation.serve if config.batch_delays else self.pipeline.serve)
         self.listeners = Listeners(reactor)
         self._housekeeping = Housekeeping(self, reactor)
         self._reports = SessionReports(backend)
         self._leader_monitor = LeaderMonitor(self)
-        self._batch_policy = BatchPolicy()
+        self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
         self._ticking.clock = reactor
         if not backend.standalone:
-            self.gate = ReadGate(reactor, self.pipeline.serve, backend.confirm_reads, self._reports.report_readers)
+            self.gate = ReadGate(
+                reactor, self.pipeline.serve, backend.confirm_reads, self._reports.report_readers, config.batch_delays
+            )
         #: How many connections the native API may have.
         self.api_connections = config.limits.api_connections
 
@@ -212,7 +214,7 @@ class FrontEnd(MemberState):
         self._leader_monitor.look(now_ms)
         self._reports.report(self.admission, now_ms)
         self.expiry_log.report(connection.live for connection in self.admission)
-        self._moderation.expire_crowd()
+        self.moderation.expire_crowd()
 
     def _report_again(self) -> None:
         """There is a way to a leader again: before it confirms a read that waited, it learns whose that is."""
@@ -257,5 +259,5 @@ class FrontEnd(MemberState):
 
     def _crowd_changed(self, has_crowd: bool) -> None:
         """A crowd of clients has come or left. A standalone member gains nothing by the kernel's batch policy."""
-        if not self.backend.standalone:
-            self._batch_policy.switch(has_crowd)
+        if self.batch_policy is not None and not self.backend.standalone:
+            self.batch_policy.switch(has_crowd)

@@ -76,6 +76,9 @@ class MemberFigures(Figures):
         timings = self._replica.timings
         return super().histograms() | {"commits": timings.commits, "fsyncs": timings.syncs}
 
+    def batch_delays_s(self) -> dict[str, float]:
+        return super().batch_delays_s() | {"write": self._replica.timings.batch_delay.total_s}
+
     def _log_figures(self) -> Iterator[Figure]:
         replica = self._replica
         yield Gauge("writes_accepted", int(replica.writable), "0 while the disk is full")

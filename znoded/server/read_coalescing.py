@@ -37,6 +37,8 @@ class Moderation:
 
         `on_crowd` is told when a crowd has come, and by `expire_crowd` when it has left.
         """
+        #: How long it has rested.
+        self.rested_s = 0.0
         self._serve = serve
         self._has_answered_all = has_answered_all
         self._on_crowd = on_crowd
@@ -61,6 +63,7 @@ class Moderation:
                 self._on_crowd(True)
         if len(received) < ENOUGH_CONNECTIONS and now_s < self._crowded_until_s and self._has_answered_all():
             time.sleep(REST_S)
+            self.rested_s += time.monotonic() - now_s
 
     def expire_crowd(self) -> None:
         """Tell if the crowd has left; for a timer, since nobody may ask anything after it."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
-from znoded.zab_raft.replica.coalescing import Crowd
+from znoded.zab_raft.replica.coalescing import Crowd, DelayTimer
 
 #: How long to wait, without a leader, before it is asked for again.
 RETRY_S = 0.05
@@ -35,11 +35,15 @@ class ReadGate:
         serve: Callable[[list[tuple[ClientConnection, bytes]], bool, float], None],
         confirm: Callable[[Callable[[bool], None]], None],
         report: Callable[[Iterable[ClientConnection]], None],
+        delays: bool,
     ) -> None:
         """`confirm(then)` calls `then(True)` when all that was committed before is applied, `then(False)` if never.
 
-        `serve` is the pipeline's. `report` tells the leader that these were heard.
+        `serve` is the pipeline's. `report` tells the leader that these were heard. Unless `delays` are on, no round
+        waits for more readers.
         """
+        self.delay = DelayTimer(reactor.seconds)
+        self._delays = delays
         self.confirm = confirm
         self._report = report
         self._reactor = reactor
@@ -65,7 +69,11 @@ class ReadGate:
 
     def ask(self) -> None:
         """Begin the next round with all that is held, unless one is under way or more readers are expected."""
-        if self._collecting and not self._asked and self._readers.has_come(len(self._collecting)):
+        if not self._collecting or self._asked:
+            return
+        has_come = self._readers.has_come(len(self._collecting))
+        self.delay.note(not has_come)
+        if has_come:
             self._asked = [(connection, len(connection.kept or b"")) for connection in self._collecting]
             self._asked_since_s = self._collecting_since_s
             self._report(self._collecting)
@@ -82,7 +90,8 @@ class ReadGate:
             return
         asked, self._asked = self._asked, []
         held_s = self._reactor.seconds() - self._asked_since_s
-        self._readers.expect(len(asked) + len(self._collecting))
+        if self._delays:
+            self._readers.expect(len(asked) + len(self._collecting))
         confirmed, behind = [], []
         for connection, size_bytes in asked:
             if connection.state is OPEN and connection.kept:

@@ -51,6 +51,7 @@ def cell_options(config: Config) -> CellOptions:
         heartbeat_ms=cell.heartbeat_ms,
         election_ms=cell.election_ms,
         log_tail_bytes=cell.log_tail_bytes,
+        batch_delays=config.batch_delays,
     )
 
 

@@ -130,6 +130,7 @@ class TestMember:
             cell.roster,
             cell.table,
             log_tail_bytes=cell.log_tail_bytes,
+            batch_delays=cell.batch_delays,
         )
         self.replica = Replica(
             cell.reactor,
@@ -192,7 +193,9 @@ class Cell:
         segment_bytes: int = 1 << 16,
         checkpoint_bytes: int = 1 << 40,
         log_tail_bytes: int = 1 << 16,
+        batch_delays: bool = True,
     ) -> None:
+        self.batch_delays = batch_delays
         self.directory = directory
         self.segment_bytes = segment_bytes
         self.checkpoint_bytes = checkpoint_bytes

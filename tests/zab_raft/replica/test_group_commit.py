@@ -17,9 +17,9 @@ from znoded.zab_raft.replica.group_commit import BUSY_ENTRIES, CROWD_COMMANDS, F
 MOMENT_S = 0.01
 
 
-def with_uncommitted(path: Path, count: int) -> Cell:
+def with_uncommitted(path: Path, count: int, batch_delays: bool = True) -> Cell:
     """Member 1 leads, with so many entries that the others' disks hold back. No member ticks any more."""
-    cell = Cell(path).start()
+    cell = Cell(path, batch_delays=batch_delays).start()
     cell.write(1)
     cell.settle()
     for each in cell.running:
@@ -50,6 +50,14 @@ def test_a_busy_leader_makes_one_batch_as_soon_as_the_commit_comes(quick_path: P
     cell[2].log_thread.release()
     cell.run_until(lambda: cell[1].replica.applied_index >= committed_index, MOMENT_S)
     assert batches(cell) == [gathered]
+    assert 2 * MOMENT_S < cell[1].replica.timings.batch_delay.total_s < 5 * MOMENT_S
+
+
+def test_without_batch_delays_a_busy_leader_does_not_wait(quick_path: Path) -> None:
+    cell = with_uncommitted(quick_path, BUSY_ENTRIES, batch_delays=False)
+    proposed = [propose(cell, 1), propose(cell, 3)]
+    assert batches(cell) == proposed
+    assert cell[1].replica.timings.batch_delay.total_s == 0
 
 
 @pytest.mark.parametrize("uncommitted", [0, 1, BUSY_ENTRIES - 1])

@@ -15,6 +15,24 @@ from znoded.zab_raft.storage.log_thread import Reactor
 EXPECTED_SHARE = 7 / 8
 
 
+class DelayTimer:
+    """Adds up the time during which a batching delay held requests back."""
+
+    def __init__(self, monotonic_s: Callable[[], float]) -> None:
+        self.total_s = 0.0
+        self._monotonic_s = monotonic_s
+        self._since_s: float | None = None
+
+    def note(self, is_holding: bool) -> None:
+        """Whether requests are held back from now on. A delay counts when it has ended."""
+        if self._since_s is None:
+            if is_holding:
+                self._since_s = self._monotonic_s()
+        elif not is_holding:
+            self.total_s += self._monotonic_s() - self._since_s
+            self._since_s = None
+
+
 class Crowd:
     """Says whether enough requests have come for the next batch."""
 

@@ -121,7 +121,7 @@ class Driver:
         self._candidacy = Candidacy(reactor, self._stand)
         self._retention = Retention(options.tail_bytes)
         self._proposals = Proposals(machine, self._synced)
-        self._gathering = Gathering(reactor, self._wake)
+        self._gathering = Gathering(reactor, self._wake, options.batch_delays, self.timings.batch_delay)
         self._reads = ReadBarrier()
         self.digests = Digests(machine, options.core.election_ticks, self._compute_digest, self._number, self._fail)
         self._stalls = StallDetector(options.core.election_ticks, self._reads.add)

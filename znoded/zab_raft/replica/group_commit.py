@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.replica.coalescing import Crowd
+from znoded.zab_raft.replica.coalescing import Crowd, DelayTimer
 from znoded.zab_raft.storage.log_thread import Reactor
 
 #: A leader with so many entries that are not committed is busy.
@@ -26,9 +26,14 @@ PATIENCE_PER_WRITE_S = 100e-6
 
 
 class Gathering:
-    """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended."""
+    """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended.
 
-    def __init__(self, reactor: Reactor, wake: Callable[[], None]) -> None:
+    Unless `delays` are on, a leader with other members lets nothing wait.
+    """
+
+    def __init__(self, reactor: Reactor, wake: Callable[[], None], delays: bool, timer: DelayTimer) -> None:
+        self._delays = delays
+        self._timer = timer
         self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, PATIENCE_PER_WRITE_S, wake)
         self._committed_index = 0
 
@@ -38,7 +43,15 @@ class Gathering:
         Of each client of the last batch one write is expected: the burst of a single one is no crowd.
         """
         if len(node.progress) == 1:
+            self._timer.note(False)
             return waiting > 0 and node.last_index == node.committed_index
+        if not self._delays:
+            return waiting > 0
+        is_over = self._has_gathered(node, waiting, batch_clients)
+        self._timer.note(waiting > 0 and not is_over)
+        return is_over
+
+    def _has_gathered(self, node: Node, waiting: int, batch_clients: int) -> bool:
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
             if node.leader == node.id:

@@ -42,6 +42,7 @@ class CellOptions:
     heartbeat_ms: int = 100
     election_ms: int = 1_000
     log_tail_bytes: int = 32 << 20
+    batch_delays: bool = True
 
     @property
     def standalone(self) -> bool:

@@ -9,6 +9,7 @@ from znoded.net.histogram import Histogram
 from znoded.net.wall_clock import wall_ms
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Ready
+from znoded.zab_raft.replica.coalescing import DelayTimer
 
 
 class Timings:
@@ -23,6 +24,8 @@ class Timings:
         #: From when no leader is known until one is.
         self.elections = Histogram()
         self.checkpoints = Histogram()
+        #: Of proposals that this member held back as the leader, to make a larger batch.
+        self.batch_delay = DelayTimer(monotonic_s)
         #: Leaders seen after the first one.
         self.leader_changes = 0
         #: How often it knew no leader, its start included.
