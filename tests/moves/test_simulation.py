@@ -26,7 +26,7 @@ from znoded.tree.moves import copy
 from znoded.tree.moves.state import Phase, TenantState
 from znoded.tree.znode import data_of
 
-SEEDS = int(os.environ.get("ZNODED_MOVE_SEEDS", "6"))
+SEEDS = int(os.environ.get("ZNODED_MOVE_SEEDS", "10"))
 STEPS = 500
 TIMEOUT_MS = 4000
 HOMES = (TenantState.ACTIVE, TenantState.FROZEN)
