@@ -8,6 +8,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from znoded.access.tls import secured
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.backpressure import Unread
@@ -15,7 +16,9 @@ from znoded.api.connections import ApiChannel, ApiRequest
 from znoded.api.dispatch import NO_OPERATION, Api
 from znoded.api.feed import Feed
 from znoded.api.locks import Locks
+from znoded.net.balancers import Balancers
 from znoded.net.http import LimitedSite, Refusal
+from znoded.net.listen import Listener, listen
 from znoded.server.front_end import FrontEnd
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
@@ -51,6 +54,19 @@ class ApiSite(LimitedSite):
         """Begin to serve; the member serves."""
         self.backend.start()
         self.feed.start()
+
+    async def listen(self, endpoint: str) -> Listener:
+        """Open the API's port, with the TLS and the balancers of `[api]`. Raises CannotListenError or TlsFilesError."""
+        member = self._member
+        balancers = Balancers(
+            self.reactor,
+            "api.proxy_protocol_from",
+            member.config.api.proxy_protocol_from,
+            member.limits.handshake_timeout_ms,
+            lambda: member.api_connections - self.connections_count,
+        )
+        factory = secured(member.config.api.tls, self, self.reactor)
+        return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
         """Send everybody elsewhere; who stood in line for a lock leaves it first."""

@@ -25,6 +25,7 @@ INT32_MAX = (1 << 31) - 1
 ELECTION_HEARTBEATS = 4
 #: A command has to fit into a frame of 16 MiB between members, with a batch of others.
 CELL_COMMAND_BYTES_MOST = 14 * MIB
+NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,8 @@ class ClientConfig:
 
     listen: tuple[str, ...] = key(values.list_of(values.endpoint, '["tcp:2181"]'), ("tcp:2181",))
     reads: str = key(values.choice("linearizable", "serializable"), "linearizable")
+    #: The load balancers whose connections begin with a PROXY header.
+    proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
     #: Over this time a stop closes the connections of ZooKeeper clients and of the native API.
     drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
     tls: TlsConfig | None = section(TlsConfig, optional=True)
@@ -106,6 +109,7 @@ class ApiConfig:
 
     listen: str | None = key(values.optional_endpoint, None)
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["znoded.example.org"]'), ())
+    proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
     tls: ServerTlsConfig | None = section(ServerTlsConfig, optional=True)
 
 
@@ -117,6 +121,7 @@ class Limits:
     connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 60)
     connections: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 12_000)
     sessions: int = key(values.integer(1, INT32_MAX, "sessions"), 100_000)
+    new_sessions_waiting: int = key(values.integer(1, INT32_MAX, "connections"), 10_000)
     session_timeout_min_ms: int = key(values.integer(1, INT32_MAX, "ms", zero="two ticks"), 0)
     session_timeout_max_ms: int = key(values.integer(1, INT32_MAX, "ms", zero="twenty ticks"), 0)
     handshake_timeout_ms: int = key(values.integer(100, HOUR_MS, "ms"), 10_000)

@@ -11,13 +11,12 @@ from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.access.tls import secured
 from znoded.api.site import ApiSite
 from znoded.config import Config
 from znoded.daemon.options import FrontEndOptions
 from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
 from znoded.net.garbage_collection import GarbageCollection
-from znoded.net.listen import Listener, listen
+from znoded.net.listen import Listener
 from znoded.net.process import ProcessService
 from znoded.net.reactor import set_up_reactor
 from znoded.net.supervisor import Supervisor
@@ -86,8 +85,7 @@ class FrontEndService(Service):
         if self._config.api.listen:
             self._api = ApiSite(self._front_end, self._reactor)
             self._api.start()
-            factory = secured(self._config.api.tls, self._api, self._reactor)
-            self._api_port = await listen(self._reactor, self._config.api.listen, factory)
+            self._api_port = await self._api.listen(self._config.api.listen)
         self._garbage.freeze()
         self._supervisor.started("running")
 

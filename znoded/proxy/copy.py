@@ -25,6 +25,7 @@ class Front(Protocol):
 
     tree: Tree
     feed: Feed
+    has_storm: bool
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None: ...
 

@@ -82,6 +82,7 @@ class Upstream:
         self._flush_is_due = False
         self._timer: Any = None
         self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
+        self._committed_s = 0.0  # when commands last arrived
         self._settled_s = 0.0  # until then a new upstream is given time
 
     # ---- what it is
@@ -258,6 +259,7 @@ class Upstream:
         tick_s = self._probe_s / 2
         self._timer = self._reactor.callLater(tick_s, self._tick)
         was_busy = now_s - self._ticked_s > 2 * self._probe_s  # answers may wait unread
+        was_busy |= self._front.has_storm and now_s - self._committed_s < self._election_s  # or behind these commands
         self._ticked_s = now_s
         if now_s - reads.asked_s >= self._probe_s * 0.9:
             self._probe()
@@ -285,7 +287,9 @@ class Upstream:
     def _wants_another(self) -> bool:
         if self._link is None:
             return True
-        is_poor = self._is_late or self._reads.took_s > self._election_s or not (self.writable or self._is_closed)
+        # In a reconnect storm every upstream is slow, and a change would interrupt the reports of resumed sessions.
+        is_slow = self._reads.took_s > self._election_s and not self._front.has_storm
+        is_poor = self._is_late or is_slow or not (self.writable or self._is_closed)
         return is_poor and self._reactor.seconds() > self._settled_s
 
     def _give_time(self) -> None:
@@ -389,6 +393,7 @@ class Upstream:
             raise JuteError(f"an unexpected frame of kind {kind}")
 
     def _committed(self, first_index: int, commands: list[bytes]) -> None:
+        self._committed_s = self._reactor.seconds()
         self._copy.committed(first_index, commands)
         self._proposals.applied(commands)
         if self._proposals.has_more:

@@ -24,6 +24,8 @@ class Admission:
         self._limits = limits
         self._connections_most = limits.connections
         self._connections: dict[ClientConnection, None] = {}
+        #: All of them without the copy that iterating makes, for a loop that closes none.
+        self.connections = self._connections.keys()
         self._lobby: dict[ClientConnection, None] = {}  # oldest first
         self._count_of: dict[str, int] = {}
         self._own_count = 0

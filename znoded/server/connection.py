@@ -29,6 +29,7 @@ from znoded.access.auth import initial_identities, with_identities
 from znoded.access.logins import has_required
 from znoded.access.tls import certificate_identities
 from znoded.jute.ops import Op
+from znoded.net.polling import PolledServer
 from znoded.net.sender import PlainSender, Sender, sender_for
 from znoded.status.stats import RequestStats, ServerStats
 
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
     from znoded.server.flusher import Flusher
     from znoded.server.receipts import Listener
     from znoded.server.sessions import LiveSession
+    from znoded.status.four_letter_words import Words
     from znoded.tree.acl import Identity
 
     #: A request that waits for its turn: its xid, who answers it, its record. A write that is in the log has no one to
@@ -119,6 +121,7 @@ class Host(typing.Protocol):
     stats: ServerStats
     admission: Admission
     flusher: Flusher
+    words: Words
     serving: bool
 
     @property
@@ -249,6 +252,11 @@ class ClientConnection(Protocol):
     def is_closed(self) -> bool:
         """Whether its socket is closed."""
         return self not in self.member.admission
+
+    @property
+    def client_has_closed(self) -> bool:
+        """Whether the client's close is the next thing to read. It costs a system call, and is never true with TLS."""
+        return isinstance(self.transport, PolledServer) and self.transport.peer_has_closed
 
     def close_when_answered(self) -> None:
         """For a drain: receive nothing more, and close if all whole requests that were received are answered."""

@@ -15,6 +15,7 @@ from twisted.logger import Logger
 from znoded.feature_level import Level
 from znoded.net.limited_log import LimitedLog
 from znoded.server.backend import Backend
+from znoded.server.connection import ClientConnection
 from znoded.server.sessions import LiveSession
 from znoded.tree.sessions import AT_A_PROXY, attach_member
 from znoded.tree.tree import Tree
@@ -35,17 +36,36 @@ class ExpiryLog:
         self._log = LimitedLog(log, reactor, "expired sessions", LINES_PER_MINUTE)
         self._backend = backend
         self._tree = tree
+        self._new: list[LiveSession] = []  # connected since the last regular report
+        self._reported_term: int | None = None  # whose leader has the addresses of all others
 
-    @staticmethod
-    def connected(live: LiveSession, host: str, port: int | None = None) -> None:
+    def connected(self, live: LiveSession, host: str, port: int | None = None) -> None:
         """A client at this member created the session or took it over."""
         address = host if port is None else f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         live.address, live.address_attach, live.address_term = address, live.attach, 0
+        if not self._backend.standalone:
+            self._new.append(live)
+
+    def report_new(self, connections: Iterable[ClientConnection]) -> None:
+        """The regular report. It looks at all connections only once for each leader."""
+        new, self._new = self._new, []
+        if not self._may_report:
+            self._reported_term = None
+        elif self._reported_term == self._backend.term:
+            self.report(new)
+        else:
+            self._reported_term = self._backend.term
+            self.report(connection.live for connection in connections)
+
+    @property
+    def _may_report(self) -> bool:
+        """A leader below level 2 would not understand the report."""
+        return not self._backend.leads and self._backend.reaches_leader and self._tree.level >= Level.ONE_ENGINE
 
     def report(self, sessions: Iterable[LiveSession | None]) -> None:
-        """Tell the leader the addresses that it has not been told. A leader below level 2 would not understand them."""
+        """Tell the leader the addresses that it has not been told."""
         backend = self._backend
-        if backend.leads or not backend.reaches_leader or self._tree.level < Level.ONE_ENGINE:
+        if not self._may_report:
             return
         term = backend.term
         entries = []

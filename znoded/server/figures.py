@@ -38,7 +38,7 @@ COUNTED_LIMITS = (
     "watch_bytes_per_session", "identity_bytes_per_connection", "multi_read_bytes", "outstanding_per_connection",
     "outstanding_bytes_per_connection", "outstanding", "outstanding_bytes", "queued_bytes_per_connection",
     "children_bytes", "keyspace_bytes", "acl_entries", "api_connections", "api_connections_per_address",
-    "api_unread_bytes",
+    "api_unread_bytes", "new_sessions_waiting",
 )  # fmt: skip
 
 
@@ -127,6 +127,10 @@ class Figures(ABC):
         yield Gauge("connection_drop_probability", 0.0, "Always 0: connections are not dropped at random")
         yield Counter("connection_request_count", handshake.request_count, "Connect requests")
         yield Counter("connection_revalidate_count", handshake.revalidate_count, "Connect requests for an old session")
+        yield Gauge("resumes_waiting", len(member.resumes), "Clients that wait for a session that they had")
+        yield Counter("reconnect_storms", member.resumes.storm_count, "Times that very many clients resumed at once")
+        yield Gauge("new_sessions_waiting", len(handshake.new_sessions), "Clients in the queue for a new session")
+        yield Counter("new_sessions_delayed", handshake.new_sessions.delayed_count, "Clients that joined that queue")
         hits = {**member.limit_hits, **admission.rejected_by}
         for limit in COUNTED_LIMITS:
             yield Counter("limit_hits", hits.get(limit, 0), "Times that a client reached a limit", {"limit": limit})

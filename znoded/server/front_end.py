@@ -32,6 +32,7 @@ from znoded.server.migration import MigrationListener
 from znoded.server.pipeline import Pipeline
 from znoded.server.read_coalescing import Moderation
 from znoded.server.read_gate import ReadGate
+from znoded.server.resumes import Resumes
 from znoded.server.session_reports import SessionReports, report_interval_ms
 from znoded.server.sessions import LiveSession
 from znoded.tree.tables import ReadTable
@@ -48,15 +49,16 @@ class FrontEnd(MemberState):
     def __init__(self, config: Config, reactor: Any, backend: Backend) -> None:
         super().__init__(config, reactor, backend)
         self._reactor = reactor
-        self.handshake = Handshake(self)
-        self.pipeline = Pipeline(self, self.handshake)
+        self._reports = SessionReports(backend)
+        self.resumes = Resumes(self, reactor, self._reports)
+        self.handshake = Handshake(self, reactor, self.resumes)
+        self.pipeline = Pipeline(self, self.handshake, self.resumes)
         self.migration = MigrationListener(self, reactor, self.handshake, self.track_sessions)
         self.delivery = Delivery(self, self.pipeline, self.handshake, self.migration)
         self.moderation = Moderation(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
         self.poller = SocketPoller(reactor, self.moderation.serve if config.batch_delays else self.pipeline.serve)
         self.listeners = Listeners(reactor)
         self._housekeeping = Housekeeping(self, reactor)
-        self._reports = SessionReports(backend)
         self._leader_monitor = LeaderMonitor(self)
         self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
@@ -212,8 +214,8 @@ class FrontEnd(MemberState):
         """Tell the leader whose clients were heard since the last time; see if there still is one, and a crowd."""
         now_ms = self.monotonic_ms()
         self._leader_monitor.look(now_ms)
-        self._reports.report(self.admission, now_ms)
-        self.expiry_log.report(connection.live for connection in self.admission)
+        self._reports.report(self.admission.connections, now_ms)
+        self.expiry_log.report_new(self.admission.connections)
         self.moderation.expire_crowd()
 
     def _report_again(self) -> None:
@@ -234,7 +236,7 @@ class FrontEnd(MemberState):
     def connection_made(self, connection: ClientConnection) -> None:
         """A client connected."""
         connection.route_sync(self.follows)
-        refusal = self.admission.enter(connection)
+        refusal = self.admission.enter(connection, self.handshake.new_sessions.displace)
         if refusal is not None:
             self.cut_off(connection, f"refused: {refusal}")
 
@@ -245,6 +247,7 @@ class FrontEnd(MemberState):
         if self.delivery.auditor is not None:
             self.delivery.auditor.connection_lost(connection)
         self.admission.leave(connection)
+        self.handshake.forget(connection)
         self.watches.drop(connection)
         if self.flusher.lagging.get(connection.session_id) is connection:
             del self.flusher.lagging[connection.session_id]

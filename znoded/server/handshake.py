@@ -9,15 +9,19 @@ import hmac
 import secrets
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
+from znoded.net.proxy_header import may_be_header
 from znoded.net.wall_clock import wall_ms
 from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
 from znoded.server.member_state import MemberState
+from znoded.server.new_sessions import NewSessions
 from znoded.server.replies import connect_frame
+from znoded.server.resumes import Resumes
 from znoded.server.sessions import LiveSession
 from znoded.tree.proposals import attach_session
 from znoded.tree.sessions import (
@@ -38,8 +42,10 @@ CONNECT_REQUEST_BYTES_MOST = 128 * 1024
 class Handshake:
     """Opens and resumes sessions for one member, and answers four-letter words."""
 
-    def __init__(self, member: MemberState) -> None:
+    def __init__(self, member: MemberState, reactor: Any, resumes: Resumes) -> None:
         self._member = member
+        self._resumes = resumes
+        self.new_sessions = NewSessions(member, reactor, self._open)
         self._mark = int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
         self._first_attach = self._next_attach(0)
         #: Connections that wait for a session, by its id and their attach: its command is on its way through the log.
@@ -68,6 +74,11 @@ class Handshake:
             if answer:
                 connection.put(answer)
             connection.finish()
+            return b""
+        if may_be_header(word):
+            self._member.cut_off(
+                connection, "sent a PROXY header, but its address is not in client.proxy_protocol_from"
+            )
             return b""
         (length,) = INT.unpack(word)
         if not CONNECT_REQUEST_BYTES <= length <= CONNECT_REQUEST_BYTES_MOST:
@@ -102,12 +113,18 @@ class Handshake:
         if member.is_draining or (member.turns_clients_away and not (member.is_read_only and request.read_only)):
             connection.abort()
             return
+        live = None if member.is_read_only else self._session_of(request)
+        if live is not None:
+            self._resumes.heard(connection, live)  # or its expiry could overtake the attach
+        if (member.has_storm or len(self.new_sessions)) and connection.client_has_closed:
+            connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
+            return
         is_behind = request.last_zxid_seen > member.zxid
         may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in member.tree.sessions)
         confirm = self.confirm_upstream if member.follows else member.gate.confirm if member.gate else None
         if may_be_behind and confirm is not None and not is_confirmed and not member.is_read_only:
             connection.state = OPENING
-            confirm(partial(self._confirmed, connection, request))
+            self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
@@ -122,10 +139,24 @@ class Handshake:
         if member.is_read_only:
             self._open_read_only(connection, request, timeout_ms)
             return
-        if request.session_id:
-            self._resume(connection, request, timeout_ms)
+        if live is not None:
+            self._resume(connection, live, timeout_ms)
+        elif request.session_id:
+            self._turn_away(connection)
         else:
-            self._open(connection, timeout_ms)
+            self.new_sessions.ask(connection, timeout_ms)
+
+    def _session_of(self, request: ConnectRequest) -> LiveSession | None:
+        """The session that a request resumes, if it has the password: a wrong one must not disturb the owner."""
+        session = self._member.tree.sessions.get(request.session_id)
+        if session is None or not hmac.compare_digest(session.password, request.password or b""):
+            return None
+        return self._member.sessions.get(request.session_id)
+
+    def forget(self, connection: ClientConnection) -> None:
+        """The connection has its session, or is closed."""
+        self._resumes.forget(connection)
+        self.new_sessions.forget(connection)
 
     def _confirmed(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool) -> None:
         if connection.state is not OPENING:
@@ -138,7 +169,7 @@ class Handshake:
 
     def _open(self, connection: ClientConnection, timeout_ms: int) -> None:
         member = self._member
-        if len(member.sessions) + len(self._opening) >= member.limits.sessions:
+        if len(member.sessions) + len(self.new_sessions.proposed) >= member.limits.sessions:
             member.cut_off(
                 connection, f"there are already {len(member.sessions)} sessions (limits.sessions)", "sessions"
             )
@@ -183,20 +214,9 @@ class Handshake:
         live = member.sessions.add(session_id, session.timeout_ms, member.monotonic_ms(), attach)
         self._let_in(live, session.password)
 
-    def _resume(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
+    def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:
         member = self._member
-        session = member.tree.sessions.get(request.session_id)
-        live = member.sessions.get(request.session_id)
-        # The password is checked before anything else is touched: a wrong one must not disturb the owner of the
-        # session.
-        password = request.password or b""
-        if session is None or live is None or not hmac.compare_digest(session.password, password):
-            self._turn_away(connection)
-            return
-        if session.id in member.tree.moves.ending:
-            connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
-            return
-        live.heard_ms = member.monotonic_ms()  # or its expiry could overtake the attach, which waits behind writes
+        session = member.tree.sessions[live.session_id]
         # What the session sent on its old connection takes effect before anything it sends on this one, or never.
         live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))
         if not member.backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
@@ -208,6 +228,7 @@ class Handshake:
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
         """A connection, here or at another member, took a session over, or may not."""
         member = self._member
+        self._resumes.attached()
         live = member.sessions.get(session_id)
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)
@@ -249,6 +270,7 @@ class Handshake:
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
             return
+        self.forget(connection)
         live.connection = connection
         connection.live = live
         self._member.expiry_log.connected(live, connection.host, connection.port)

@@ -11,6 +11,7 @@ from twisted.internet.protocol import ServerFactory
 
 from znoded.access.tls import settings_of
 from znoded.config import ClientConfig
+from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, listen_all
 from znoded.net.polling import SocketPoller
 from znoded.net.tls import ReloadingContext
@@ -42,9 +43,19 @@ class Listeners:
 
     def open(self, config: ClientConfig, member: Host, poller: SocketPoller) -> Deferred[None]:
         """Listen on every endpoint of the configuration. Fails with CannotListenError or TlsFilesError."""
-        return Deferred.fromCoroutine(self._open(config, ClientFactory(member), poller))
+        balancers = Balancers(
+            self._reactor,
+            "client.proxy_protocol_from",
+            config.proxy_protocol_from,
+            member.limits.handshake_timeout_ms,
+            lambda: member.admission.room,
+            lambda first_bytes: member.words.is_word(first_bytes),
+        )
+        return Deferred.fromCoroutine(self._open(config, ClientFactory(member), poller, balancers))
 
-    async def _open(self, config: ClientConfig, factory: ClientFactory, poller: SocketPoller) -> None:
+    async def _open(
+        self, config: ClientConfig, factory: ClientFactory, poller: SocketPoller, balancers: Balancers
+    ) -> None:
         tls = config.tls
         secure = (
             partial(TlsFactory, ReloadingContext(settings_of(tls)), factory, self._reactor, framed=True)
@@ -52,12 +63,12 @@ class Listeners:
             else None
         )
         plain = secure(accepts_plain=True) if secure and tls and tls.port_unification else factory
-        self._plain = await listen_all(self._reactor, config.listen, plain, framed=True)
+        self._plain = await listen_all(self._reactor, config.listen, plain, framed=True, balancers=balancers)
         for listener in self._plain:
             for port in listener.ports:
                 poller.take_over(port)
         if secure:
-            self._tls = await listen_all(self._reactor, config.tls_listen, secure())
+            self._tls = await listen_all(self._reactor, config.tls_listen, secure(), balancers=balancers)
 
     @property
     def plain_addresses(self) -> list[IAddress]:

@@ -37,6 +37,10 @@ from znoded.watches.table import Watches
 
 log = Logger()
 
+#: During a reconnect storm, `limits.outstanding` and `limits.outstanding_bytes` are at most these.
+STORM_OUTSTANDING = 1000
+STORM_OUTSTANDING_BYTES = 4 << 20
+
 
 def tree_options(config: Config) -> TreeOptions:
     """The part of the configuration that decides what commands do."""
@@ -85,6 +89,8 @@ class MemberState:
         self.serving = False
         #: The process is about to stop: it serves the connections that it has, opens no others, and is not ready.
         self.is_draining = False
+        #: Many clients resume their sessions, here or elsewhere in the cluster.
+        self.has_storm = False
         #: No leader was reached for too long.
         self.is_cut_off = False
         #: Where reads wait that another member could know better; None where there is no other member.
@@ -191,19 +197,30 @@ class MemberState:
         elif self.backend.outstanding_bytes >= limits.outstanding_bytes and pending_bytes >= self.share_of_writes()[1]:
             limit = "outstanding_bytes"
         else:
-            return False
+            return self.has_storm and self._is_over_storm_limit(pending, pending_bytes)
         self._throttled[limit] = connection.host
         return True
 
+    def _is_over_storm_limit(self, pending: int, pending_bytes: int) -> bool:
+        (room, room_bytes), (share, share_bytes) = self.room_for_writes(), self.share_of_writes()
+        return (room <= 0 and pending >= share) or (room_bytes <= 0 and pending_bytes >= share_bytes)
+
+    def _write_limits(self) -> tuple[int, int]:
+        most, most_bytes = self.limits.outstanding, self.limits.outstanding_bytes
+        if self.has_storm:
+            return min(most, STORM_OUTSTANDING), min(most_bytes, STORM_OUTSTANDING_BYTES)
+        return most, most_bytes
+
     def room_for_writes(self) -> tuple[int, int]:
         """How many writes, and how many bytes of them, all connections together may send before they have to wait."""
-        limits = self.limits
-        return limits.outstanding - self.outstanding, limits.outstanding_bytes - self.backend.outstanding_bytes
+        most, most_bytes = self._write_limits()
+        return most - self.outstanding, most_bytes - self.backend.outstanding_bytes
 
     def share_of_writes(self) -> tuple[int, int]:
         """How many requests, and how many bytes of them, one connection may have waiting when there is no room."""
         connections = max(1, len(self.admission))
-        return self.limits.outstanding // connections, self.limits.outstanding_bytes // connections
+        most, most_bytes = self._write_limits()
+        return most // connections, most_bytes // connections
 
     def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
         """Whether a connection may watch these paths too. One that it watches already costs nothing."""

@@ -27,6 +27,7 @@ from znoded.server.handshake import Handshake
 from znoded.server.member_state import MemberState
 from znoded.server.read_gate import HELD_BYTES_LIMIT
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
+from znoded.server.resumes import Resumes
 from znoded.server.throttle import GRANTED_ONCE, HELD, Throttle
 from znoded.server.turns import TURN_S
 from znoded.tree.acl import Identity, size_bytes
@@ -70,6 +71,9 @@ NOT_READ_ONLY = CHANGES | {SYNC}
 WAITS_ALONE = frozenset(
     map(int, (Op.GET_ALL_CHILDREN_NUMBER, Op.MULTI_READ, Op.SET_WATCHES, Op.SET_WATCHES2, Op.AUTH, Op.SASL))
 )
+#: What clients send after a reconnect, and may take long. A pass that has taken `PASS_S` leaves them for later.
+RESTORING = frozenset(map(int, (Op.SET_WATCHES, Op.SET_WATCHES2, Op.SASL)))
+PASS_S = 0.02
 #: Reads whose answers may be large, with the path in front.
 LARGE_READS = frozenset(map(int, (Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN, Op.GET_CHILDREN2, Op.GET_EPHEMERALS)))
 
@@ -80,9 +84,10 @@ Send = Callable[[ClientConnection, int, bytes], None]
 class Pipeline:
     """Serves the requests of all connections of one member."""
 
-    def __init__(self, member: MemberState, handshake: Handshake) -> None:
+    def __init__(self, member: MemberState, handshake: Handshake, resumes: Resumes) -> None:
         self._member = member
         self._handshake = handshake
+        self._resumes = resumes
         self._tree = member.tree
         self._stats = member.stats
         self._other_reads = 0  # answered in this pass, and not on the fast path
@@ -234,6 +239,10 @@ class Pipeline:
                             if made_bytes < OUTPUT_SLICE_BYTES:
                                 continue
                     if position != frame_end:
+                        if op in RESTORING and len(received) > 1 and time.monotonic() - started > PASS_S:
+                            requests -= 1
+                            self._resumes.defer(connection)
+                            break
                         if commands:
                             propose(commands)
                             commands = []

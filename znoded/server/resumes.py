@@ -1,0 +1,146 @@
+"""Clients that come back for their sessions: they count as heard while they wait, and many of them are a storm.
+
+During a reconnect storm new sessions and pipelined writes are held back, so that little stands before an attach in the
+log. Every process applies every attach, so those that get no clients themselves notice the storm and hold back too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import Any
+
+from twisted.logger import Logger
+
+from znoded.server.connection import ClientConnection
+from znoded.server.member_state import MemberState
+from znoded.server.session_reports import SessionReports, report_interval_ms
+from znoded.server.sessions import LiveSession
+
+#: A storm is so many resumes that wait here, or so many attaches in the cluster within `STORM_WINDOW_S`.
+STORM_WAITING = 100
+STORM_ATTACHES = 500
+#: It is over when neither was the case for so long.
+STORM_WINDOW_S = 1.0
+#: Between two looks at those that wait, at most.
+LOOK_S = 0.25
+
+Then = Callable[[bool], None]
+
+log = Logger()
+
+
+class Resumes:
+    """The resumes of one front end. Keeps `MemberState.has_storm` up to date."""
+
+    def __init__(self, member: MemberState, reactor: Any, reports: SessionReports) -> None:
+        self._member = member
+        self._reactor = reactor
+        self._reports = reports
+        self._look_s = min(LOOK_S, report_interval_ms(member.config.tick_ms) / 1000)
+        #: Those that showed their session's password and have no connect response yet.
+        self._waiting: dict[ClientConnection, LiveSession] = {}
+        self._deferred: list[ClientConnection] = []
+        self._unreported: list[LiveSession] = []
+        self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
+        self._is_sending = self._is_looking = False
+        self._window_ends_s = self._storm_ends_s = 0.0
+        self._window_attaches = 0
+        self.storm_count = 0
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def heard(self, connection: ClientConnection, live: LiveSession) -> None:
+        """A client showed the password of this session. The leader learns of it before the attach is committed."""
+        live.heard_ms = self._member.monotonic_ms()
+        self._waiting[connection] = live
+        self._unreported.append(live)
+        self._send_soon()
+        self._look_later()
+        if len(self._waiting) >= STORM_WAITING:
+            self._storm()
+
+    def forget(self, connection: ClientConnection) -> None:
+        """The connection has its session, or is closed."""
+        self._waiting.pop(connection, None)
+
+    def confirm(self, confirm: Callable[[Then], None], then: Then) -> None:
+        """As `confirm(then)`, with one call for all connect requests of a reactor iteration."""
+        self._unconfirmed.setdefault(confirm, []).append(then)
+        self._send_soon()
+
+    def defer(self, connection: ClientConnection) -> None:
+        """Serve a request that restores a session's watches or login in a later iteration: pings go first."""
+        self._member.turns.wait(connection)
+        self._deferred.append(connection)
+        if connection.live is not None:
+            connection.live.heard_ms = self._member.monotonic_ms()
+        self._look_later()
+
+    def attached(self) -> None:
+        """An attach was applied, wherever its client is."""
+        if not self._member.serving:
+            return  # the log is replayed
+        now_s = self._reactor.seconds()
+        if now_s >= self._window_ends_s:
+            self._window_ends_s, self._window_attaches = now_s + STORM_WINDOW_S, 0
+        self._window_attaches += 1
+        if self._window_attaches >= STORM_ATTACHES:
+            self._storm()
+
+    def _storm(self) -> None:
+        member = self._member
+        self._storm_ends_s = self._reactor.seconds() + STORM_WINDOW_S
+        if member.has_storm:
+            return
+        member.has_storm = True
+        self.storm_count += 1
+        self._look_later()
+        if member.complaints.allows("storm"):
+            log.info("reconnect storm: many clients resume their sessions; new sessions and bulk writes are delayed")
+
+    def _send_soon(self) -> None:
+        if not self._is_sending:
+            self._is_sending = True
+            self._reactor.callLater(0, self._send)
+
+    def _send(self) -> None:
+        self._is_sending = False
+        unreported, self._unreported = self._unreported, []
+        unconfirmed, self._unconfirmed = self._unconfirmed, {}
+        self._report(unreported)
+        for confirm, waiting in unconfirmed.items():
+            confirm(partial(_tell, waiting))
+
+    def _report(self, sessions: Collection[LiveSession]) -> None:
+        if sessions and self._member.serving:
+            self._reports.report_now([live.session_id for live in sessions])
+
+    def _look_later(self) -> None:
+        if not self._is_looking:
+            self._is_looking = True
+            self._reactor.callLater(self._look_s, self._look)
+
+    def _look(self) -> None:
+        """A client that waits for this process sends no ping, or none is read. The wait must not cost its session."""
+        self._is_looking = False
+        member = self._member
+        self._deferred = [connection for connection in self._deferred if connection.in_line]
+        heard = [live for connection, live in self._waiting.items() if not connection.has_ended]
+        heard += [each.live for each in self._deferred if each.live is not None and not each.has_ended]
+        now_ms = member.monotonic_ms()
+        for live in heard:
+            live.heard_ms = now_ms
+        self._report(heard)
+        if len(self._waiting) >= STORM_WAITING:
+            self._storm()
+        elif self._reactor.seconds() >= self._storm_ends_s:
+            member.has_storm = False
+        if self._waiting or self._deferred or member.has_storm:
+            self._look_later()
+
+
+def _tell(waiting: list[Then], is_confirmed: bool) -> None:
+    for then in waiting:
+        then(is_confirmed)
