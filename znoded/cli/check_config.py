@@ -9,8 +9,10 @@ import click
 from znoded.access.tls import settings_of
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
-from znoded.config import Config, ConfigError, data_warnings, load_toml, load_zoo_cfg
+from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.checks import listeners
+from znoded.config.loading import read_toml
+from znoded.config.proxy_file import parse_proxy
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
@@ -21,22 +23,39 @@ from znoded.net.tls import TlsFilesError, make_context
 @click.argument("file")
 @click.option("--zoo-cfg", is_flag=True, help="FILE is a ZooKeeper's zoo.cfg.")
 @click.option("--data-dir", metavar="DIR", help="The data directory, as the server's option of this name gives it.")
+@click.option("--upstream", metavar="ADDRESSES", multiple=True, help="As the option of twistd znoded-proxy.")
 @click.option("--to-toml", "convert", is_flag=True, help="Print the configuration as TOML, passwords included.")
-def check_config(file: str, zoo_cfg: bool, data_dir: str | None, convert: bool) -> None:
+def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple[str, ...], convert: bool) -> None:
     """Say whether a configuration is usable, where it would listen and what protects each port. Starts nothing."""
-    overrides = {} if data_dir is None else {"data_dir": data_dir}
+    overrides: dict[str, object] = {} if data_dir is None else {"data_dir": data_dir}
+    if upstream and zoo_cfg:
+        raise click.ClickException("--upstream cannot be used with --zoo-cfg: a proxy reads only TOML")
+    if upstream:
+        overrides["proxy.upstream"] = " ".join(upstream).replace(",", " ").split()
     try:
-        config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else (load_toml(file, overrides), [])
+        config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else _load_toml(file, overrides)
         for table in config.tls_tables.values():
             make_context(settings_of(table))
-        if config.backup:
+        if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
     except (BackupError, ConfigError, TlsFilesError) as error:
         raise click.ClickException(_printable(str(error))) from error
-    for note in notes + data_warnings(config):
+    if convert and config.is_proxy:
+        raise click.ClickException("--to-toml is for members: a proxy inherits the keys that the output would omit")
+    for note in notes if config.is_proxy else notes + data_warnings(config):
         click.echo(_printable(note), err=convert)
     for line in [to_toml(config).rstrip()] if convert else [*_summary(config), f"{file} is a usable configuration."]:
         click.echo(_printable(line))
+
+
+def _load_toml(file: str, overrides: dict[str, object]) -> tuple[Config, list[str]]:
+    """A member's configuration, or a proxy's, which has other defaults; and the notes on it."""
+    table = read_toml(file)
+    config = parse(table, overrides, source=file)
+    if not config.is_proxy:
+        return config, []
+    proxy = parse_proxy(table, overrides, file)
+    return proxy.config, proxy.notes
 
 
 def _printable(text: str) -> str:
@@ -45,6 +64,20 @@ def _printable(text: str) -> str:
 
 
 def _summary(config: Config) -> Iterator[str]:
+    yield from _proxy_summary(config) if config.is_proxy else _member_summary(config)
+    yield "Listens for"
+    rows = [(*_protection(key, endpoint, config), _where(endpoint)) for key, endpoint in listeners(config)]
+    width = max(len(where) for _, _, where in rows)
+    for name, protection, where in rows:
+        yield f"  {name:<11}  {where:<{width}}  {protection}"
+
+
+def _proxy_summary(config: Config) -> Iterator[str]:
+    yield f"Proxy that follows {', '.join(config.proxy.upstream)}"
+    yield "Unless this file sets them, session timeouts, required logins and the check of ACLs are the cluster's"
+
+
+def _member_summary(config: Config) -> Iterator[str]:
     members = config.cell.members
     if members:
         numbers = ", ".join(map(str, sorted(members)))
@@ -59,11 +92,6 @@ def _summary(config: Config) -> Iterator[str]:
     if backup := config.backup:
         yield f"Backups to {backup.destination}, {'encrypted' if backup.age_recipients else 'unencrypted'}"
     yield f"Session timeouts from {config.session_timeout_min_ms} to {config.session_timeout_max_ms} ms"
-    yield "Listens for"
-    rows = [(*_protection(key, endpoint, config), _where(endpoint)) for key, endpoint in listeners(config)]
-    width = max(len(where) for _, _, where in rows)
-    for name, protection, where in rows:
-        yield f"  {name:<11}  {where:<{width}}  {protection}"
 
 
 def _where(endpoint: str) -> str:
@@ -78,18 +106,20 @@ def _where(endpoint: str) -> str:
 def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
     """Whom the listener of a key serves, and what protects it."""
     name, is_tls_port = key.partition(".")[0], key.startswith("client.tls")
-    table = config.tls_tables.get(name)
+    table = config.tls_tables.get("cell" if name == "proxy" else name)
     if name == "client" and not is_tls_port and table and not table.port_unification:
         table = None
     is_mixed = table is not None and table.port_unification and not is_tls_port
     transport = "TLS or unencrypted" if is_mixed else "TLS" if table or endpoint.startswith("ssl:") else "unencrypted"
     needs_certificate = table is not None and table.asks_for == "need" and not is_mixed
-    proofs = [f"{'member' if name == 'cell' else 'client'} certificate required"] if needs_certificate else []
+    holder = {"cell": "member", "proxy": "proxy"}.get(name, "client")
+    proofs = [f"{holder} certificate required"] if needs_certificate else []
     if table and table.asks_for != "none" and (table.crl or table.crl_distribution_points):
         transport += ", revocation checked"
-    if name == "cell":
-        proofs += ["shared secret required"] if config.cell.secret_file or config.cell.secret else []
-        return "peers", f"{transport}; {', '.join(proofs) or 'NO authentication'}"
+    if name in ("cell", "proxy"):
+        secret = config.cell.secret_file or config.cell.secret or (name == "proxy" and config.proxy.secret_file)
+        proofs += ["shared secret required"] if secret else []
+        return "peers" if name == "cell" else "proxies", f"{transport}; {', '.join(proofs) or 'NO authentication'}"
     if name == "admin" and config.admin.require:
         proofs.append(f"login required ({' or '.join(config.admin.require)})")
     if name not in ("client", "api"):

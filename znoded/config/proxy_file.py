@@ -31,14 +31,20 @@ class ProxyFile(NamedTuple):
 
 def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
     """Read a proxy's TOML file, if it has one; `overrides` win over it. Raises ConfigError."""
-    table = read_toml(path) if path else {}
-    source = path or "the command line"
+    return parse_proxy(read_toml(path) if path else {}, overrides, path or "the command line")
+
+
+def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], source: str) -> ProxyFile:
+    """The same for a file that was read already; messages call it `source`."""
     own_keys = frozenset((*_dotted(table), *overrides))
     defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
     config = parse(table, {**defaults, **overrides}, source=source)
     if not config.is_proxy:
         advice = "is missing: give the peer addresses of the members there, or with --upstream HOST:PORT,HOST:PORT"
         raise ConfigError(source, [Problem("proxy.upstream", advice)])
+    if config.admin.listen and set(config.admin.require) == {"token"}:
+        advice = "nobody could log in: a proxy has no operator token; add another scheme, such as digest"
+        raise ConfigError(source, [Problem("admin.require", advice)])
     ignored = [key for key in IGNORED if key in own_keys]
     notes = [f"a proxy ignores these settings of members: {', '.join(ignored)}"] if ignored else []
     return ProxyFile(config, own_keys, notes)
