@@ -13,6 +13,7 @@ from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.cell_processes import CellProcesses
+from tests.proxy_process import ProxyProcess
 from tests.server.tenants import identity
 from tests.server_process import ServerProcess
 from znoded.recipes import FencedLock
@@ -214,6 +215,39 @@ def test_a_follower_shows_a_failover_a_lost_quorum_and_its_own_restart(page, exp
         expect(page.locator("#status")).to_have_text("Reconnecting")
         cell.start()
         expect(page.locator("#status")).to_have_text("Live")
+
+
+def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page, expect, tmp_path):
+    with CellProcesses(tmp_path, lambda _number: "", size=2) as cell:
+        upstream = cell.peer_addresses[1]
+        with ProxyProcess(tmp_path / "proxy", [upstream], f"[proxy]\nname = '{MARKUP}'\n") as proxy:
+            with connected(proxy.address) as client:
+                assert client.Lock("/job", "worker").acquire()
+                page.goto(url(cell[0]))
+                cells = page.locator("section", has_text="Proxies").locator("tbody td")
+                expect(cells).to_contain_text([MARKUP, "Member 2", "1", "s"])
+                assert page.locator("main img").count() == 0
+                page.goto(url(cell[0], "sessions"))
+                expect(page.locator("tbody")).to_contain_text("known at its proxy")
+                page.goto(url(proxy))
+                expect(page.locator("#status")).to_have_text("Live")
+                expect(page.locator("#about")).to_contain_text(f"proxy {MARKUP}")
+                expect(page.locator("tbody td")).to_have_text([upstream, "in use"])
+                for place, text in ("locks", "worker"), ("sessions", "127.0.0.1:"), ("tree/job", "__lock__"):
+                    page.goto(url(proxy, place))
+                    expect(page.locator("main")).to_contain_text(text)
+            cell[1].kill()
+            expect(page.locator("#banner")).to_contain_text(f"no upstream with a leader is reachable ({upstream}")
+            page.goto(url(proxy, "tree/"))
+            expect(page.locator("main")).to_contain_text("job")
+            page.goto(url(proxy))
+            proxy.kill()
+            proxy.launch()
+            expect(page.locator("#status")).to_have_text("Starting")
+            expect(page.locator("tbody td")).to_have_text([upstream, "not in use"])
+            page.goto(url(cell[0]))
+            expect(page.locator("main")).to_contain_text("unreachable")
+            expect(cells).to_have_count(0)
 
 
 def test_a_tenant_shows_its_usage_to_those_with_a_role(page, expect, znoded_server):
