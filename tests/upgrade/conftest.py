@@ -1,4 +1,4 @@
-"""Installs the previous release from the git history into a virtual environment, which is kept in `.cache/`."""
+"""Installs earlier releases from the git history into virtual environments, which are kept in `.cache/`."""
 
 from __future__ import annotations
 
@@ -9,31 +9,53 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
 from tests.server_process import ROOT
+from znoded.feature_level import CURRENT
 
-#: znoded 0.1, which wrote format 1.
-RELEASE = "61ab0419b258"
+COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7"}
 INSTALL_TIMEOUT_S = 600
+
+
+class Release(NamedTuple):
+    """`refusal` is what it says of a directory that this version has taken over."""
+
+    python: Path
+    format: int
+    refusal: str
+
+
+@pytest.fixture(scope="session", params=COMMITS)
+def release(request: pytest.FixtureRequest) -> Release:
+    """Each earlier release in turn."""
+    if request.param == "0.1":
+        return Release(python_of("0.1"), 1, "says 'format 2', this version reads format 1")
+    return Release(python_of(request.param), 2, f"needs feature level {CURRENT:d}, and znoded {request.param}")
 
 
 @pytest.fixture(scope="session")
 def old_python() -> Path:
+    """The first release, which knows no feature levels."""
+    return python_of("0.1")
+
+
+def python_of(version: str) -> Path:
     """The interpreter of an environment with the release. CI skips only where the checkout has no history."""
     if _git("rev-parse", "--is-shallow-repository").stdout.strip() != b"false":
         pytest.skip("this checkout has no git history to install the previous release from")
-    environment = ROOT / ".cache" / f"release-{RELEASE}"
+    environment = ROOT / ".cache" / f"release-{COMMITS[version]}"
     environment.parent.mkdir(exist_ok=True)
     with open(f"{environment}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (environment / "installed").exists():
             try:
-                _install(environment)
+                _install(COMMITS[version], environment)
             except subprocess.CalledProcessError as error:
                 give_up = pytest.fail if os.environ.get("CI") else pytest.skip
-                give_up(f"release {RELEASE} cannot be installed: {error.stderr.decode()[-2000:]}")
+                give_up(f"release {version} cannot be installed: {error.stderr.decode()[-2000:]}")
     return environment / "bin" / "python"
 
 
@@ -43,8 +65,8 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True)
 
 
-def _install(environment: Path) -> None:
-    archive = _git("archive", RELEASE)
+def _install(commit: str, environment: Path) -> None:
+    archive = _git("archive", commit)
     archive.check_returncode()
     with tempfile.TemporaryDirectory() as source:
         subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, capture_output=True, check=True)

@@ -1,4 +1,4 @@
-"""What the previous release stored opens whole in this one, and a cluster of it upgrades one member at a time."""
+"""What an earlier release stored opens whole in this one, and a cluster of it upgrades one member at a time."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from kazoo.security import make_digest_acl
 from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess, free_port
 from tests.upgrade import page
+from tests.upgrade.conftest import Release
 
 pytestmark = pytest.mark.slow
 
@@ -108,18 +109,18 @@ def api_port() -> int:
 
 
 @pytest.fixture
-def old_server(tmp_path: Path, old_python: Path, api_port: int) -> Iterator[ServerProcess]:
+def old_server(tmp_path: Path, release: Release, api_port: int) -> Iterator[ServerProcess]:
     server = ServerProcess(tmp_path, toml(api_port))
-    server.python = old_python
+    server.python = release.python
     with server:
         yield server
 
 
 @pytest.fixture
-def old_cluster(tmp_path: Path, old_python: Path, api_port: int) -> Iterator[CellProcesses]:
+def old_cluster(tmp_path: Path, release: Release, api_port: int) -> Iterator[CellProcesses]:
     cluster = CellProcesses(tmp_path, lambda number: toml(api_port) if number == 1 else STORAGE)
     for member in cluster:
-        member.python = old_python
+        member.python = release.python
     with cluster:
         yield cluster
 
@@ -128,11 +129,11 @@ def test_every_block_of_the_page_is_one_that_a_test_runs() -> None:
     assert set(page.blocks()) == {"Before you upgrade", "Standalone", "A cluster", "Stored formats"}
 
 
-def test_standalone_upgrades_as_the_page_says(old_server: ServerProcess, old_python: Path, api_port: int) -> None:
+def test_standalone_upgrades_as_the_page_says(old_server: ServerProcess, release: Release, api_port: int) -> None:
     with connected(old_server.address) as client:
         stored = Stored(client)
         backup = json.loads(page.run("Before you upgrade", old_server))["path"]
-        assert page.run("Stored formats", old_server) == "format 1\n"
+        assert page.run("Stored formats", old_server) == f"format {release.format}\n"
         page.run("Standalone", old_server)
         assert old_server.mode() == "standalone"
         assert page.run("Stored formats", old_server) == "format 2\n"
@@ -141,9 +142,9 @@ def test_standalone_upgrades_as_the_page_says(old_server: ServerProcess, old_pyt
         assert client.get("/zookeeper/config")[0] == b""
     old_server.stop()
 
-    old_server.python = old_python
+    old_server.python = release.python
     before = {path: path.read_bytes() for path in old_server.data_dir.glob("*/*")}
-    with pytest.raises(RuntimeError, match="says 'format 2', this version reads format 1"):
+    with pytest.raises(RuntimeError, match=release.refusal):
         old_server.start()
     assert {path: path.read_bytes() for path in old_server.data_dir.glob("*/*")} == before
 
@@ -178,6 +179,7 @@ def test_directories_of_a_killed_cluster_open_whole(old_cluster: CellProcesses, 
         assert client.get("/zookeeper/config") == members
 
 
+@pytest.mark.usefixtures("release")
 @pytest.mark.parametrize("source", ["old_server", "old_cluster"])
 def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_path: Path) -> None:
     servers = request.getfixturevalue(source)
@@ -229,9 +231,14 @@ class Writer(threading.Thread):
         self.join(PATIENCE_S)
 
 
-@pytest.mark.parametrize("leader_first", [False, True], ids=["leader last", "leader first"])
+@pytest.mark.parametrize(
+    ("release", "leader_first"),
+    [("0.1", False), ("0.1", True), ("0.2", True)],
+    ids=["0.1 leader last", "0.1 leader first", "0.2 leader first"],
+    indirect=["release"],
+)
 def test_rolling_upgrade_under_writes(
-    old_cluster: CellProcesses, old_python: Path, api_port: int, leader_first: bool
+    old_cluster: CellProcesses, release: Release, api_port: int, leader_first: bool
 ) -> None:
     with connected(old_cluster.addresses) as client, ExitStack() as at_end:
         states: list[str] = []
@@ -247,7 +254,7 @@ def test_rolling_upgrade_under_writes(
         page.run("A cluster", first)
         writer.wait_for_more()
         first.stop()  # it can go back while others still run the previous release
-        first.python = old_python
+        first.python = release.python
         first.start()
         for member in (first, *others):
             writer.wait_for_more()
