@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from cryptography import x509
 
 from tests.cell_processes import CellProcesses
 from tests.interop.certificates import make_certificates
+from tests.proxy_process import ProxyProcess
 from tests.server_process import ServerProcess, free_port
 
 SUPER_PASSWORD = "test"
@@ -32,6 +33,12 @@ connections_per_address = 0
 sweep_interval_ms = 500
 [words]
 allow = ["*"]
+"""
+
+# A proxy inherits the rest.
+PROXY_CONFIGURATION = """\
+[limits]
+connections_per_address = 0
 """
 
 TLS = """\
@@ -72,11 +79,28 @@ def member(directory: Path) -> Iterator[Member]:
 
 
 @contextmanager
-def cell(directory: Path) -> Iterator[CellProcesses]:
+def cell(directory: Path, toml: str = CONFIGURATION) -> Iterator[CellProcesses]:
     """Start a cell of three in `directory`, which exists, and end it with the block. The same is asked of it."""
-    with CellProcesses(directory, lambda _number: CONFIGURATION) as members:
+    with CellProcesses(directory, lambda _number: toml) as members:
         yield members
     for each in members:
+        expect_no_traceback(each)
+
+
+@contextmanager
+def proxies(directory: Path, members: CellProcesses, count: int = 3) -> Iterator[list[ProxyProcess]]:
+    """Start proxies in front of a cell, and end them with the block. The same is asked of them."""
+    processes = [
+        ProxyProcess(directory / f"proxy-{number}", members.peer_addresses, PROXY_CONFIGURATION)
+        for number in range(count)
+    ]
+    with ExitStack() as running:
+        for each in processes:
+            running.push(each).launch()
+        for each in processes:
+            each.wait_until_it_serves()
+        yield processes
+    for each in processes:
         expect_no_traceback(each)
 
 

@@ -44,6 +44,11 @@ final class Curator implements AutoCloseable {
         return servers;
     }
 
+    /** The port of the server that a client is connected to. */
+    static String serverPort(CuratorFramework client) throws Exception {
+        return client.getZookeeperClient().getZooKeeper().toString().replaceAll("(?s).*remoteserver:\\S*:(\\d+).*", "$1");
+    }
+
     /** Deletes all nodes but ZooKeeper's own. */
     static void wipe() throws Exception {
         try (Curator curator = new Curator()) {

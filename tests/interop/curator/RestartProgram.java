@@ -25,7 +25,7 @@ final class RestartProgram {
             CuratorCache cache = CuratorCache.build(client, "/restart");
             cache.start();
             Checks.eventually("cached", () -> cache.get("/restart/mine").isPresent());
-            System.out.println("ready " + client.getZookeeperClient().getZooKeeper().toString().replaceAll("(?s).*remoteserver:\\S*:(\\d+).*", "$1"));
+            System.out.println("ready " + Curator.serverPort(client));
             Checks.eventually("suspended", () -> states.contains(ConnectionState.SUSPENDED));
             Checks.eventually("reconnected", () -> states.contains(ConnectionState.RECONNECTED));
             Checks.equal(session, client.getZookeeperClient().getZooKeeper().getSessionId(), "session id");

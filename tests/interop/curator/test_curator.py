@@ -1,4 +1,4 @@
-"""Curator's recipes and features on one member, on a cell of three, and on a cell whose leader is killed at times."""
+"""Curator's recipes and features on one member, on a cell of three, through proxies, and while leaders are killed."""
 
 from __future__ import annotations
 
@@ -14,13 +14,19 @@ from kazoo.client import KazooClient
 from tests.cell_processes import CellProcesses
 from tests.interop.conftest import Parts
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
-from tests.interop.member import SUPER_PASSWORD, cell, member
+from tests.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, member, proxies
 from tests.interop.programs import Conversation, Report, check_names, run_checks
-from tests.server_process import ROOT
+from tests.server_process import ROOT, free_port
 from znoded.recipes import FencedLock
 
 HERE = Path(__file__).parent
 CHECKS = check_names(HERE, "*Checks.java", r'checks\.add\("(\w+)"')
+#: What a proxy cannot be asked, with the reason. `test_ensemble_tracking_stays_on_the_proxies` checks what it does.
+NOT_THROUGH_PROXIES = {
+    "config_watcher": "reads back what it wrote to /zookeeper/config, which a proxy shows as empty",
+    "ensemble_tracker": "expects the connection string to follow /zookeeper/config, which a proxy prevents",
+}
+PROXY_CHECKS = [name for name in CHECKS if name not in NOT_THROUGH_PROXIES]
 KILL_INTERVAL_S = 10.0
 ACQUIRE_TIMEOUT_S = 20.0
 LOCK_DELAY_S = 4
@@ -50,6 +56,15 @@ def cell_report(java: list[str], tmp_path_factory: pytest.TempPathFactory) -> Re
     directory = tmp_path_factory.mktemp("curator-cell")
     with cell(directory) as members:
         return run_checks([*java, "CuratorProgram", members.addresses, SUPER_PASSWORD], directory)
+
+
+@pytest.fixture(scope="module")
+def proxy_report(java: list[str], tmp_path_factory: pytest.TempPathFactory) -> Report:
+    """The same, through three proxies in front of a cell."""
+    directory = tmp_path_factory.mktemp("curator-proxies")
+    with cell(directory) as members, proxies(directory, members) as tier:
+        addresses = ",".join(proxy.address for proxy in tier)
+        return run_checks([*java, "CuratorProgram", addresses, SUPER_PASSWORD, *PROXY_CHECKS], directory)
 
 
 @pytest.fixture(scope="module")
@@ -95,6 +110,11 @@ def test_curator_on_a_cell(cell_report: Report, name: str) -> None:
     cell_report.expect_ok(name)
 
 
+@pytest.mark.parametrize("name", PROXY_CHECKS)
+def test_curator_through_proxies(proxy_report: Report, name: str) -> None:
+    proxy_report.expect_ok(name)
+
+
 @pytest.mark.parametrize("name", CHECKS)
 def test_curator_while_leaders_are_killed(troubled_report: Report, name: str) -> None:
     troubled_report.expect_ok(name)
@@ -122,6 +142,24 @@ def test_curator_keeps_its_session_when_its_member_is_killed(java: list[str], tm
         program.wait_for("^ready ")
         port = program.heard[-1].split()[1]
         next(each for each in members if str(each.port) == port).kill()
+        program.wait_for("^ok$")
+
+
+def test_ensemble_tracking_stays_on_the_proxies(java: list[str], tmp_path: Path) -> None:
+    learner = f"server.4=127.0.0.1:{free_port()}:{free_port()}:observer;127.0.0.1:{free_port()}"
+    with (
+        cell(tmp_path, CONFIGURATION.replace("[tree]", "[tree]\nreconfig = true")) as members,
+        proxies(tmp_path, members, count=2) as tier,
+        Conversation(
+            [*java, "TrackingProgram", ",".join(each.address for each in tier), members[0].address, SUPER_PASSWORD]
+        ) as program,
+    ):
+        by_port = {str(proxy.port): proxy for proxy in tier}
+        program.wait_for("^ready$")
+        program.say(learner, r"^reconfigured \d+$")
+        by_port.pop(program.heard[-1].split()[1]).kill()
+        program.wait_for(r"^resumed \d+$")
+        assert [program.heard[-1].split()[1]] == list(by_port)
         program.wait_for("^ok$")
 
 

@@ -8,87 +8,107 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.cell_processes import CellProcesses
 from tests.interop.certificates import Certificates, make_certificates
+from tests.proxy_process import ProxyProcess
 from tests.server_process import ServerProcess, free_port
 
 HOST = "127.0.0.1"
 #: When this environment variable is set, the address of each member is that of its TLS listener.
 TLS_VARIABLE = "KAZOO_SUITE_OVER_TLS"
+#: When this one is set, each server is a member and a proxy, and clients know only the proxy.
+PROXIES_VARIABLE = "KAZOO_SUITE_THROUGH_PROXIES"
 #: What a KazooClient needs for the cluster that was made last.
 tls_options: dict[str, object] = {}
+#: The one that was made last, if any, for the plugin to stop at the end.
+clusters: list[ZookeeperCluster] = []
 
 # The settings of the servers that Kazoo's cluster starts, in our terms: the superuser is super:test, no limit on
 # connections from one address, every four-letter word, reconfig on; the SASL users are those of its JAAS file.
-CONFIGURATION = """\
-tick_ms = 2000
-[client.tls]
-listen = ["tcp:{tls_port}:interface={host}"]
-certificate = "{certificates.server_certificate}"
-private_key = "{certificates.server_key}"
-client_ca = "{certificates.ca_certificate}"
-[auth]
-super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+# A proxy inherits all but these.
+PROXY_CONFIGURATION = """\
 [auth.sasl_users]
 super = "super_secret"
 jaasuser = "jaas_password"
 [limits]
 connections_per_address = 0
+"""
+MEMBER_CONFIGURATION = f"""\
+tick_ms = 2000
+[auth]
+super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+{PROXY_CONFIGURATION}\
 [tree]
 ttl_nodes = true
 reconfig = true
 [words]
 allow = ["*"]
 """
+TLS = """\
+[client.tls]
+listen = ["tcp:{tls_port}:interface={host}"]
+certificate = "{certificates.server_certificate}"
+private_key = "{certificates.server_key}"
+client_ca = "{certificates.ca_certificate}"
+"""
 
 
 class ManagedMember:
-    """One `twistd -n znoded` process, with the attributes that Kazoo's tests use of a server."""
+    """What Kazoo's tests take for one server: processes that start and stop together. Clients use the last one."""
 
-    def __init__(self, server: ServerProcess, secure_client_port: int) -> None:
+    def __init__(self, processes: Sequence[ServerProcess], secure_client_port: int) -> None:
+        server = processes[-1]
         self.host = HOST
         self.secure_client_port = secure_client_port
         self.secure_address = f"{HOST}:{secure_client_port}"
-        self._server = server
+        self._processes = processes
         self.client_port = server.port
         self.address = self.secure_address if os.environ.get(TLS_VARIABLE) else server.address
 
     @property
     def running(self) -> bool:
-        return self._server.runs
+        return all(process.runs for process in self._processes)
 
     def run(self) -> None:
-        """Start the process and return once it serves."""
-        if not self.running:
-            self._server.start()
+        """Start the processes and return once they serve."""
+        self.launch()
+        self.wait_until_it_serves()
 
     def launch(self) -> None:
-        """Start the process."""
-        if not self.running:
-            self._server.launch()
+        """Start the processes."""
+        for process in self._processes:
+            if not process.runs:
+                process.launch()
 
     def wait_until_it_serves(self) -> None:
-        self._server.wait_until_it_serves()
+        for process in self._processes:
+            process.wait_until_it_serves()
 
     def stop(self) -> None:
-        """End the process; its data stays. Raises RuntimeError when anything went wrong inside while it ran."""
-        if self.running:
-            self._server.stop()
-            log = self._server.log_path.read_text(errors="replace")
-            if "Traceback" in log:
-                raise RuntimeError(f"a traceback in the log of znoded:\n{log}")
+        """End the processes; the data stays. Raises RuntimeError when anything went wrong inside while they ran."""
+        if running := [process for process in reversed(self._processes) if process.runs]:
+            for process in running:
+                process.stop()
+            self.expect_no_traceback()
+
+    def expect_no_traceback(self) -> None:
+        if "Traceback" in (log := self._log()):
+            raise RuntimeError(f"a traceback in the log of znoded:\n{log}")
 
     def reset(self) -> None:
-        """End the process and forget its data; it can be run again."""
+        """End the processes and forget the data; they can be run again."""
         self.stop()
-        shutil.rmtree(self._server.data_dir, ignore_errors=True)
+        shutil.rmtree(self._processes[0].data_dir, ignore_errors=True)
 
     def get_logs(self, num_lines: int = 100) -> list[str]:
-        path = self._server.log_path
-        return path.read_text(errors="replace").splitlines()[-num_lines:] if path.exists() else []
+        return self._log().splitlines()[-num_lines:]
+
+    def _log(self) -> str:
+        paths = (process.log_path for process in self._processes)
+        return "".join(path.read_text(errors="replace") for path in paths if path.exists())
 
 
 class ZookeeperCluster:
@@ -106,12 +126,17 @@ class ZookeeperCluster:
         )
         secure_ports = [free_port() for _ in range(size)]
         configurations = [configuration(port, self._certificates) for port in secure_ports]
-        servers: list[ServerProcess]
+        servers: list[list[ServerProcess]]
         if size == 1:
-            servers = [ServerProcess(directory, configurations[0])]
+            servers = [[ServerProcess(directory, configurations[0])]]
+        elif os.environ.get(PROXIES_VARIABLE):
+            servers = _members_with_proxies(directory, configurations)
         else:
-            servers = list(CellProcesses(directory, lambda number: configurations[number - 1], size))
+            servers = [[each] for each in CellProcesses(directory, lambda number: configurations[number - 1], size)]
         self._members = [ManagedMember(*pair) for pair in zip(servers, secure_ports, strict=True)]
+        for earlier in clusters:
+            earlier.stop()
+        clusters[:] = [self]
 
     def __getitem__(self, index: int) -> ManagedMember:
         return self._members[index]
@@ -134,7 +159,11 @@ class ZookeeperCluster:
             member.reset()
 
     def terminate(self) -> None:
-        self.reset()
+        """Kazoo calls this after each class of tests. With proxies the cluster stays: six processes start slowly."""
+        if not os.environ.get(PROXIES_VARIABLE):
+            self.reset()
+        for member in self:
+            member.expect_no_traceback()
 
     def get_logs(self) -> list[str]:
         return [line for member in self for line in member.get_logs()]
@@ -148,5 +177,16 @@ class ZookeeperCluster:
         }
 
 
+def _members_with_proxies(directory: Path, proxy_configurations: list[str]) -> list[list[ServerProcess]]:
+    """Each proxy may follow any member, so stopping a pair also makes other proxies change their upstream."""
+    cell = CellProcesses(directory, lambda _number: MEMBER_CONFIGURATION, len(proxy_configurations))
+    return [
+        [member, ProxyProcess(directory / f"proxy-{member.port}", cell.peer_addresses, toml)]
+        for member, toml in zip(cell, proxy_configurations, strict=True)
+    ]
+
+
 def configuration(tls_port: int, certificates: Certificates) -> str:
-    return CONFIGURATION.format(host=HOST, tls_port=tls_port, certificates=certificates)
+    """That of a process to which clients connect."""
+    tls = TLS.format(host=HOST, tls_port=tls_port, certificates=certificates)
+    return (PROXY_CONFIGURATION if os.environ.get(PROXIES_VARIABLE) else MEMBER_CONFIGURATION) + tls

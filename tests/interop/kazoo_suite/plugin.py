@@ -1,6 +1,6 @@
 """A pytest plugin for running Kazoo's own tests: it puts our cluster where Kazoo's harness looks, and takes out by name
 what a cell of this size cannot be asked. The environment variable `SIZE_VARIABLE`, which is the harness's, is the size.
-With `cluster.TLS_VARIABLE` set, every client speaks TLS.
+With `cluster.TLS_VARIABLE` set, every client speaks TLS; with `cluster.PROXIES_VARIABLE`, it uses proxies.
 """
 
 from __future__ import annotations
@@ -74,6 +74,11 @@ def pytest_configure(config: pytest.Config) -> None:
         plain(client, *arguments, **{**cluster.tls_options, **options})
 
     KazooClient.__init__ = over_tls
+
+
+def pytest_unconfigure() -> None:
+    for each in cluster.clusters:
+        each.stop()
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:

@@ -1,4 +1,4 @@
-"""Kazoo's own tests, as they come in its wheel, pass on one znoded member, on a cell of three, and over TLS."""
+"""Kazoo's own tests, from its wheel, pass on one member, on a cell of three, over TLS and through proxies."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.conftest import Parts
-from tests.interop.kazoo_suite.cluster import TLS_VARIABLE
+from tests.interop.kazoo_suite.cluster import PROXIES_VARIABLE, TLS_VARIABLE
 from tests.interop.kazoo_suite.plugin import SIZE_VARIABLE, left_out
 from tests.server_process import ROOT
 
@@ -26,8 +26,12 @@ RUN_TIMEOUT_S = 1_200
 NOT_PASSED = ("failure", "error", "skipped")
 
 
-@pytest.mark.parametrize(("size", "tls"), [(1, False), (3, False), (1, True)], ids=["1", "3", "1-tls"])
-def test_kazoos_own_tests_pass(parts: Parts, tmp_path: Path, size: int, tls: bool) -> None:
+@pytest.mark.parametrize(
+    ("size", "tls", "proxies"),
+    [(1, False, False), (3, False, False), (1, True, False), (3, False, True)],
+    ids=["1", "3", "1-tls", "3-proxies"],
+)
+def test_kazoos_own_tests_pass(parts: Parts, tmp_path: Path, size: int, tls: bool, proxies: bool) -> None:
     for module, package in [
         ("kazoo", f"kazoo=={KAZOO_VERSION}"),
         ("puresasl", "pure-sasl"),
@@ -48,6 +52,7 @@ def test_kazoos_own_tests_pass(parts: Parts, tmp_path: Path, size: int, tls: boo
     ]  # fmt: skip
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(tmp_path), SIZE_VARIABLE: str(size)}
     environment[TLS_VARIABLE] = "yes" if tls else ""
+    environment[PROXIES_VARIABLE] = "yes" if proxies else ""
     run = subprocess.run(
         command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=RUN_TIMEOUT_S, check=False
     )
