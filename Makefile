@@ -73,8 +73,10 @@ fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills an
 mutants: $(VENV)/installed-test ## take out each guard of Raft, its log and the order of sessions: the tests have to notice
 	$(BIN)/python -m tests.mutants
 
-bench: $(VENV)/installed-test ## speed beside ZooKeeper, see docs/performance.md
+bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/performance.md
 	$(BIN)/python -m bench
+	$(BIN)/python -m bench.scale
+	$(BIN)/python -m bench.costs
 
 news: $(VENV)/installed-lint ## what the next release will say
 	$(BIN)/towncrier build --draft --version next

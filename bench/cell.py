@@ -22,19 +22,25 @@ class Cell:
         self.name = members[0].name
         self.knows_serializable = members[0].knows_serializable
         self.ports = [member.client_port for member in members]
-        self._members = members
+        self.members = members
 
     def start(self) -> None:
         """Return once every member serves clients, and one of them leads."""
-        for member in self._members:
+        for member in self.members:
             member.launch()
-        for member in self._members:
+        for member in self.members:
             member.wait_until_serving()
+        self.leader()
+
+    def leader(self) -> Server:
+        """The member that leads, as soon as one does."""
         deadline = time.monotonic() + START_TIMEOUT_S
-        while not any(LEADS in four_letter_word(port, b"srvr") for port in self.ports):
-            if time.monotonic() > deadline:
-                raise ServerError(f"no member of {self.name}'s cell leads after {START_TIMEOUT_S} s")
+        while time.monotonic() < deadline:
+            for member in self.members:
+                if LEADS in four_letter_word(member.client_port, b"srvr"):
+                    return member
             time.sleep(POLL_INTERVAL_S)
+        raise ServerError(f"no member of {self.name}'s cell leads after {START_TIMEOUT_S} s")
 
     def follower_port(self) -> int:
         """Where clients reach a member that follows now."""
@@ -45,24 +51,29 @@ class Cell:
 
     def stop(self) -> None:
         """End all of them in an orderly way."""
-        for member in self._members:
+        for member in self.members:
             member.stop()
 
 
 class ZnodedMember(Znoded):
-    """One of a cell, with its ordinary settings. `client_ports` and `peer_ports` are those of all members."""
+    """One of a cell, with its ordinary settings. `client_ports` and `peer_ports` are those of all members.
+
+    Those after the first `MEMBERS` are learners.
+    """
 
     def __init__(
         self, directory: Path, number: int, client_ports: list[int], peer_ports: list[int], admin: int
     ) -> None:
         super().__init__(directory, client_ports[number - 1], admin)
         self._number = number
+        self.peer_address = f"{LOOPBACK}:{peer_ports[number - 1]}"
         self._client_ports = client_ports
         self._peer_ports = peer_ports
 
     def configuration(self) -> str:
         tables = (
             f'[cell.members.{number}]\npeer = "{LOOPBACK}:{peer}"\nclient = "{LOOPBACK}:{client}"\n'
+            f'role = "{"voter" if number <= MEMBERS else "learner"}"\n'
             for number, (client, peer) in enumerate(zip(self._client_ports, self._peer_ports, strict=True), 1)
         )
         return f"member = {self._number}\n{super().configuration()}{''.join(tables)}"

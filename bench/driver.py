@@ -20,6 +20,8 @@ LOOPBACK = "127.0.0.1"
 Result = dict[str, Any]
 #: A loopback port, or those of several servers, over which the connections are spread.
 Ports = int | Sequence[int]
+#: The counts in a result of the open-loop driver that must be 0.
+FAULTS = ("expired_sessions", "lost_sessions", "missed_events", "unexpected_events", "failed", "unanswered")
 
 
 class DriverError(Exception):
@@ -97,6 +99,38 @@ class BackgroundLoad:
     def end(self) -> None:
         """Close the driver's input and wait until it has closed its sessions."""
         self._process.communicate()
+
+
+class BackgroundSteady:
+    """A run of the open-loop driver. The block begins when its sessions are open, and ends the driver if it still runs.
+
+    `opened` is the driver's first line.
+    """
+
+    def __init__(self, ports: Ports, **options: float | str) -> None:
+        self._command = _command("steady", ports, options)
+
+    def __enter__(self) -> Self:
+        self._process = subprocess.Popen(
+            self._command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        )
+        assert self._process.stdout is not None
+        if not (line := self._process.stdout.readline()):
+            raise DriverError(self._process.communicate()[1].strip() or "steady: it ended without a result")
+        self.opened: Result = json.loads(line)
+        return self
+
+    def finish(self) -> Result:
+        """Wait for the result. Faults are counted in it; DriverError is raised only if there is none."""
+        output, errors = self._process.communicate()
+        if not output:
+            raise DriverError(errors.strip() or "steady: it ended without a result")
+        return {**self.opened, **json.loads(output)}
+
+    def __exit__(self, *_: object) -> None:
+        if self._process.returncode is None:
+            self._process.kill()
+            self._process.communicate()
 
 
 class NullServer:

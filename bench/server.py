@@ -121,6 +121,10 @@ class Server:
             raise ServerError(f"/proc/{self.pid}/status has no RssAnon: Linux 4.5 or later is needed to weigh a server")
         return int(found[1]) * 1024
 
+    def cpu_seconds(self) -> float:
+        """The CPU time of all threads of the process, user and system."""
+        return cpu_seconds(self.pid)
+
     def newest_checkpoint_ns(self) -> int:
         """When a file of its checkpoints was last written to; 0 when there is none."""
         return max((path.stat().st_mtime_ns for path in self.directory.glob(self.checkpoint_pattern)), default=0)
@@ -128,6 +132,11 @@ class Server:
     def _log_end(self) -> str:
         lines = self.log_path.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
         return "\n".join([f"{self.log_path}:", *lines])
+
+
+def cpu_seconds(pid: int) -> float:
+    """From the clock that clock_getcpuclockid(3) names on Linux; /proc counts only hundredths of a second."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def four_letter_word(port: int, word: bytes, timeout_s: float = 2.0) -> bytes:

@@ -9,8 +9,8 @@
  *    --keys znodes that `load fill` has made. The hot key changes every --hot-interval seconds; each watcher reads and watches it again.
  * 3. The other watched znodes change once. Replies and events have --drain seconds to arrive. The result is a second JSON line.
  *
- * Sessions ping, and give up a connection that is silent for two thirds of their timeout. With --reconnect 1 they then resume at the
- * next address after up to a second, with setWatches, as ZooKeeper's Java client does.
+ * Sessions ping, and give up a connection that is silent for two thirds of their timeout. With --reconnect 1 they then resume at
+ * another address after up to a second, with setWatches, as ZooKeeper's Java client does.
  *
  * A worker process holds up to --sessions-per-process sessions, and reaches loopback servers from a loopback address of its own. The
  * parent has one more session, which owns and changes the watched znodes. Exit status 1: one of the FAULTS was counted. */
@@ -79,6 +79,15 @@ static void tick(void) {
     while (!turn()) {}
 }
 
+/* The first servers are spread evenly. Each session has its own order of the others, so those of a dead server spread too. */
+static void shuffle_servers(struct session *s) {
+    for (int i = 0; i < options.servers.count; i++) {
+        int other = i ? 1 + (int)(drand48() * i) : 0;
+        s->servers[i] = s->servers[other];
+        s->servers[other] = (uint8_t)((s->number + i) % options.servers.count);
+    }
+}
+
 static void open_sessions(int first_number, int count) {
     int window = 1 + (SESSIONS_OPENING * options.servers.count - 1) / workers, ready_before = 0;
     srand48((long)now_ns() + process);
@@ -93,7 +102,7 @@ static void open_sessions(int first_number, int count) {
         for (; started_count < count && started_count - tally->ready_sessions < window; started_count++) {
             struct session *s = &sessions[started_count];
             s->number = first_number + started_count;
-            s->server = s->number % options.servers.count;
+            shuffle_servers(s);
             s->timeout_ms = (int32_t)options.session_timeout_ms;
             s->wanted = process ? (1u << (int)options.watches) - 1 : 0;
             start_connecting(s, now_ns());

@@ -66,7 +66,8 @@ struct request {
 };
 
 struct session {
-    int fd, number, server;
+    int fd, number, attempts;
+    uint8_t servers[SERVERS_MOST]; /* the order in which it tries them */
     enum state state;
     bool is_ready, is_missing_hot;
     uint32_t armed;           /* epoll events asked for */
@@ -182,7 +183,7 @@ static void on_lost(struct session *s, uint64_t now) {
     disconnect(s, options.reconnect ? WAITING : ENDED);
     tally->counts[LOST_SESSIONS] += !options.reconnect;
     s->retry_ns = now + (uint64_t)(drand48() * SECOND);
-    s->server = (s->server + 1) % options.servers.count;
+    s->attempts++;
     while (process && unanswered(s)) tally->counts[INTERRUPTED] += take_request(s).kind <= WRITE; /* the parent repeats its own */
 }
 
@@ -203,7 +204,7 @@ static void flush(struct session *s, uint64_t now) {
 }
 
 static void start_connecting(struct session *s, uint64_t now) {
-    const struct sockaddr_in *server = &options.servers.addresses[s->server];
+    const struct sockaddr_in *server = &options.servers.addresses[s->servers[s->attempts % options.servers.count]];
     s->fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     if (s->fd < 0) die_errno("steady: socket");
     setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));

@@ -18,7 +18,7 @@ listen = ["tcp:{client_port}:interface={loopback}"]
 listen = "tcp:{admin_port}:interface={loopback}"
 [limits]
 connections_per_address = 0
-"""
+{limits}"""
 
 
 class Znoded(Server):
@@ -32,6 +32,8 @@ class Znoded(Server):
         super().__init__(directory, client_port, {"PYTHONPATH": str(REPOSITORY)})
         self.admin_port = admin_port
         self.data_dir = self.directory / "data"
+        #: More lines for the table `[limits]`.
+        self.limits = ""
 
     def prepare(self) -> list[str]:
         config_path = self.directory / "znoded.toml"
@@ -45,6 +47,7 @@ class Znoded(Server):
             client_port=self.client_port,
             admin_port=self.admin_port,
             loopback=LOOPBACK,
+            limits=self.limits,
         )
 
 

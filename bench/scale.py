@@ -1,0 +1,295 @@
+"""Very many sessions on three voters: through proxies, connected directly, or on ZooKeeper.
+
+    python -m bench.scale                                 every run of `STANDARD`
+    python -m bench.scale --sessions 100000 --proxies 6   one cluster, through all phases
+
+idle     The sessions have no watches and only ping: CPU time and memory.
+load     They have watches, and read and write at a steady rate.
+events   A tenth of that load. A key that all of them watch changes regularly, and each reads and watches it again.
+kill     The same, while a proxy and then the leader are killed. Each is started again at once, as by a supervisor.
+
+The exit status is 1 if a session expired, an event was lost or a request failed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass, replace
+from itertools import count
+from pathlib import Path
+from statistics import mean
+from typing import Any
+
+from bench.cell import MEMBERS, Cell, zookeeper_cell
+from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load, steady
+from bench.fetch_zookeeper import find_jars
+from bench.run import machine, say
+from bench.server import Server, ServerError
+from bench.table import table
+from bench.tier import Proxy, cpu_shares, large_members, start_all
+
+PHASES = ("idle", "load", "events", "kill")
+ZOOKEEPER_HEAP_MB = 2_000
+LOAD_BESIDE_EVENTS = 0.1
+#: The kill phase lasts so many times `--seconds`. By default that leaves more than a session timeout after each kill.
+KILL_LENGTH = 3
+#: When the proxy is killed, as a share of `--seconds`. The leader is killed after `--seconds`.
+PROXY_KILL_AT = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One cluster and what it is put through. Without proxies, the sessions connect to the voters."""
+
+    sessions: int
+    proxies: int
+    phases: Sequence[str]
+    zookeeper: bool = False
+
+    @property
+    def title(self) -> str:
+        where = "ZooKeeper" if self.zookeeper else f"{self.proxies} proxies" if self.proxies else "direct"
+        return f"{self.sessions:,} sessions, {where}"
+
+
+#: Each process stays below 20,000 open files.
+STANDARD = (
+    Run(50_000, 0, ("idle", "load", "events"), zookeeper=True),
+    Run(50_000, 0, ("idle", "load", "events")),
+    Run(50_000, 3, ("idle",)),
+    Run(100_000, 6, PHASES),
+    Run(200_000, 12, ("idle", "load", "events")),
+)
+
+
+class Cluster:
+    """The processes of one run. They end with `running`."""
+
+    def __init__(self, run: Run, options: argparse.Namespace, running: ExitStack) -> None:
+        self._run, self._options = run, options
+        self._directory = Path(running.enter_context(tempfile.TemporaryDirectory(dir=options.directory, prefix="run-")))
+        self._free_ports = count(options.port)
+        self._running = running
+        self._members = [] if run.zookeeper else large_members(self._directory, self._free_ports)
+        if run.zookeeper:
+            self._cell = zookeeper_cell(options.zookeeper_jars, self._directory, self._free_ports, ZOOKEEPER_HEAP_MB)
+        else:
+            self._cell = Cell(self._members)
+        running.callback(self._cell.stop)
+        self._cell.start()
+        self._proxies = self._start_proxies(run.proxies)
+        self._ports = [server.client_port for server in self._proxies or self._cell.members]
+        load(self._ports, "fill", depth=16)
+        if run.zookeeper and options.jvm_warm_up:
+            steady(self._ports, reads=10_000, writes=1_000, hot_interval=0.2, seconds=options.jvm_warm_up)
+
+    def _start_proxies(self, number: int) -> list[Server]:
+        proxies: list[Server] = [Proxy(self._directory, next(self._free_ports), self._members) for _ in range(number)]
+        for proxy in proxies:
+            self._running.callback(proxy.stop)
+        start_all(proxies)
+        return proxies
+
+    def idle(self) -> Result:
+        """Every proxy has a copy of every session. One more proxy, without clients, shows what that copy weighs."""
+        sessions, seconds = self._run.sessions, self._options.seconds
+        spares = self._start_proxies(1 if self._proxies else 0)
+        servers = [*self._cell.members, *self._proxies, *spares]
+        empty = cpu_shares(servers, seconds / 4)
+        before = [server.anonymous_bytes() for server in servers]
+        settle_s = seconds / 2
+        with BackgroundSteady(
+            self._ports, sessions=sessions, watches=0, reads=0, writes=0, warm_up=settle_s, seconds=seconds + 0.5
+        ) as driver:
+            time.sleep(settle_s)
+            shares = cpu_shares(servers, seconds)
+            grown = [server.anonymous_bytes() - size for server, size in zip(servers, before, strict=True)]
+            result = driver.finish()
+        result |= self._cpu(shares)
+        result["voters_cpu_without_sessions"] = sum(empty[:MEMBERS])
+        result["voter_bytes_per_session"] = mean(grown[:MEMBERS]) / sessions
+        for spare in spares:
+            spare.stop()
+            connections = sessions / len(self._proxies)
+            result["proxy_bytes_per_session"] = grown[-1] / sessions
+            result["proxy_bytes_per_connection"] = (mean(grown[MEMBERS:-1]) - grown[-1]) / connections
+            result["proxy_bytes_in_all_per_connection"] = mean(grown[MEMBERS:-1]) / connections
+        return result
+
+    def load(self) -> Result:
+        options = self._options
+        with self._watchers(reads=options.reads, writes=options.writes, seconds=options.seconds) as driver:
+            shares = cpu_shares([*self._cell.members, *self._proxies], options.seconds)
+            return driver.finish() | self._cpu(shares)
+
+    def events(self) -> Result:
+        with self._hot_key(seconds=self._options.seconds) as driver:
+            return driver.finish()
+
+    def kill(self) -> Result:
+        seconds = self._options.seconds
+        with self._hot_key(seconds=KILL_LENGTH * seconds, reconnect=1) as driver:
+            time.sleep(PROXY_KILL_AT * seconds)
+            if self._proxies:
+                _kill_and_launch(self._proxies[-1])
+            time.sleep((1 - PROXY_KILL_AT) * seconds)
+            _kill_and_launch(self._cell.leader())
+            result = driver.finish()
+        for server in (*self._cell.members, *self._proxies):
+            server.wait_until_serving()
+        return result
+
+    def _hot_key(self, **more: float) -> BackgroundSteady:
+        options = self._options
+        reads, writes = options.reads * LOAD_BESIDE_EVENTS, options.writes * LOAD_BESIDE_EVENTS
+        return self._watchers(reads=reads, writes=writes, hot_interval=options.hot_interval, **more)
+
+    def _watchers(self, **more: float) -> BackgroundSteady:
+        return BackgroundSteady(self._ports, sessions=self._run.sessions, watches=self._options.watches, **more)
+
+    def _cpu(self, shares: Sequence[float]) -> Result:
+        """In cores, of all voters and of all proxies that have clients."""
+        proxies = shares[MEMBERS : MEMBERS + len(self._proxies)]
+        return {"voters_cpu": sum(shares[:MEMBERS]), **({"proxies_cpu": sum(proxies)} if proxies else {})}
+
+
+def _kill_and_launch(server: Server) -> None:
+    server.kill()
+    server.launch()
+
+
+def measure(run: Run, options: argparse.Namespace) -> dict[str, Any]:
+    """The run's settings, and the result of each of its phases."""
+    measured: dict[str, Any] = {"title": run.title, **asdict(run)}
+    with ExitStack() as running:
+        cluster = Cluster(run, options, running)
+        for phase in run.phases:
+            say(f"{run.title}: {phase}")
+            measured[phase] = getattr(cluster, phase)()
+    return measured
+
+
+#: For each phase: the title of a row, the figure and its format.
+ROWS = {
+    "idle": (
+        ("opening the sessions, s", "open_s", ".1f"),
+        ("CPU of the voters, share of a core", "voters_cpu", ".1%"),
+        ("the same without sessions", "voters_cpu_without_sessions", ".1%"),
+        ("CPU of all proxies", "proxies_cpu", ".1%"),
+        ("bytes in a voter, per session of the cluster", "voter_bytes_per_session", ",.0f"),
+        ("bytes in a proxy, per session of the cluster", "proxy_bytes_per_session", ",.0f"),
+        ("bytes in a proxy, per own connection", "proxy_bytes_per_connection", ",.0f"),
+        ("both together, per own connection", "proxy_bytes_in_all_per_connection", ",.0f"),
+    ),
+    "load": (
+        ("write p50, ms", "write_p50_ms", ",.1f"),
+        ("write p99, ms", "write_p99_ms", ",.1f"),
+        ("read p50, ms", "read_p50_ms", ",.1f"),
+        ("read p99, ms", "read_p99_ms", ",.1f"),
+        ("CPU of the voters", "voters_cpu", ".0%"),
+        ("CPU of all proxies", "proxies_cpu", ".0%"),
+    ),
+    "events": (
+        ("event p50, ms", "event_p50_ms", ",.0f"),
+        ("event p99, ms", "event_p99_ms", ",.0f"),
+        ("write p99, ms", "write_p99_ms", ",.0f"),
+    ),
+    "kill": (
+        ("connections lost", "lost_connections", ","),
+        ("sessions expired", "expired_sessions", ","),
+        ("events lost", "missed_events", ","),
+        ("reconnect p99, ms", "reconnect_p99_ms", ",.0f"),
+        ("event p99, ms", "event_p99_ms", ",.0f"),
+        ("write p99, ms", "write_p99_ms", ",.0f"),
+    ),
+}
+
+
+def scale_table(measured: Sequence[dict[str, Any]]) -> str:
+    """A column for each run; rows that no run has are left out."""
+    rows = [["", *(run["title"] for run in measured)]]
+    for phase, lines in ROWS.items():
+        for title, figure, form in lines:
+            values = [run.get(phase, {}).get(figure) for run in measured]
+            if any(value is not None for value in values):
+                rows.append([f"{phase}: {title}", *("" if value is None else f"{value:{form}}" for value in values)])
+    return table(rows)
+
+
+def faults(measured: Sequence[dict[str, Any]]) -> list[str]:
+    """A line for each count that should be 0 and is not."""
+    return [
+        f"{run['title']}, {phase}: {fault}: {run[phase][fault]}"
+        for run in measured
+        for phase in run["phases"]
+        for fault in FAULTS
+        if run[phase][fault]
+    ]
+
+
+def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="python -m bench.scale", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("--sessions", type=int, help="measure one cluster with so many sessions, instead of the standard runs")
+    add("--proxies", type=int, default=0, choices=range(17), metavar="0..16", help="its proxies (default 0)")
+    add("--zookeeper", action="store_true", help="that cluster is a ZooKeeper ensemble")
+    add("--only", action="append", choices=PHASES, help="run this phase only; may be repeated")
+    add("--watches", type=int, default=5, help="watches of each session (default 5)")
+    add("--reads", type=int, default=10_000, help="reads a second (default 10000)")
+    add("--writes", type=int, default=1_000, help="writes a second (default 1000)")
+    add("--hot-interval", type=float, default=5.0, help="seconds between changes of the hot key (default 5)")
+    add("--seconds", type=float, default=20.0, help="measured seconds of a phase; thrice that with kills (default 20)")
+    add("--jvm-warm-up", type=float, default=20.0, help="seconds of load that ZooKeeper gets first (default 20)")
+    add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
+    add("--port", type=int, default=21890, help="first port to use, of up to 26 in a row (default 21890)")
+    add("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
+    add("--json", type=Path, default=CACHE / "scale.json", help="file for every figure")
+    options = parser.parse_args(arguments)
+    options.zookeeper_jars = find_jars(options.zookeeper_jars)
+    if options.sessions is None and (options.proxies or options.zookeeper):
+        parser.error("--proxies and --zookeeper describe one cluster: add --sessions")
+    if options.zookeeper and options.proxies:
+        parser.error("ZooKeeper has no proxies: leave out --proxies")
+    if options.zookeeper and options.zookeeper_jars is None:
+        parser.error("there is no folder with ZooKeeper's jars: give --zookeeper-jars DIR")
+    return options
+
+
+def chosen_runs(options: argparse.Namespace) -> list[Run]:
+    runs = [Run(options.sessions, options.proxies, PHASES, options.zookeeper)] if options.sessions else STANDARD
+    return [
+        replace(run, phases=phases)
+        for run in runs
+        if (phases := [phase for phase in run.phases if phase in (options.only or PHASES)])
+        and (options.zookeeper_jars or not run.zookeeper)
+    ]
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    options = parse(arguments)
+    for directory in options.directory, options.json.parent:
+        directory.mkdir(parents=True, exist_ok=True)
+    report: dict[str, Any] = {"machine": machine(), "runs": []}
+    errors = []
+    for run in chosen_runs(options):
+        try:
+            report["runs"].append(measure(run, options))
+        except (DriverError, ServerError) as error:
+            errors.append(f"{run.title}: {error}")
+    print(scale_table(report["runs"]))
+    options.json.write_text(json.dumps(report, indent=1) + "\n")
+    errors += faults(report["runs"])
+    say("\n".join([*errors, f"every figure is in {options.json}"]))
+    return 1 if errors else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

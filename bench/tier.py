@@ -1,0 +1,66 @@
+"""Cells for very many sessions, and proxies in front of them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from bench.cell import MEMBERS, ZnodedMember
+from bench.server import LOOPBACK, Server
+from bench.znoded import REPOSITORY, twistd
+
+#: Only the open file limit bounds the connections. Proxies inherit the limit on sessions.
+MEMBER_LIMITS = "connections = 0\nsessions = 10000000\n"
+PROXY_CONFIGURATION = """\
+[client]
+drain_ms = 0
+[limits]
+connections_per_address = 0
+"""
+
+
+class Proxy(Server):
+    """One `twistd -n znoded-proxy` that follows any of `upstream`. It stops without a drain."""
+
+    name = "proxy"
+
+    def __init__(self, directory: Path, client_port: int, upstream: Sequence[ZnodedMember]) -> None:
+        super().__init__(directory / f"proxy-{client_port}", client_port, {"PYTHONPATH": str(REPOSITORY)})
+        self._upstream = ",".join(member.peer_address for member in upstream)
+
+    def prepare(self) -> list[str]:
+        config_path = self.directory / "proxy.toml"
+        config_path.write_text(PROXY_CONFIGURATION)
+        return [
+            twistd(), "--nodaemon", "--pidfile=", "znoded-proxy", f"--config={config_path}", "--admin=",
+            f"--upstream={self._upstream}", f"--client=tcp:{self.client_port}:interface={LOOPBACK}",
+        ]  # fmt: skip
+
+
+def large_members(directory: Path, ports: Iterator[int], learners: int = 0) -> list[ZnodedMember]:
+    """Three voters and then the learners, with three ports each."""
+    client_ports, peer_ports, admin_ports = ([next(ports) for _ in range(MEMBERS + learners)] for _ in range(3))
+    members = [
+        ZnodedMember(directory / str(number), number, client_ports, peer_ports, admin)
+        for number, admin in enumerate(admin_ports, 1)
+    ]
+    for member in members:
+        member.limits = MEMBER_LIMITS
+    return members
+
+
+def start_all(servers: Sequence[Server]) -> None:
+    """Start them side by side, and return once all serve."""
+    for server in servers:
+        server.launch()
+    for server in servers:
+        server.wait_until_serving()
+
+
+def cpu_shares(servers: Sequence[Server], seconds: float) -> list[float]:
+    """Wait so long: the share of one core that each server took meanwhile."""
+    began_s, before = time.monotonic(), [server.cpu_seconds() for server in servers]
+    time.sleep(seconds)
+    after, elapsed_s = [server.cpu_seconds() for server in servers], time.monotonic() - began_s
+    return [(end - start) / elapsed_s for start, end in zip(before, after, strict=True)]
