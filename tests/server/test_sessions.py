@@ -100,7 +100,8 @@ def test_a_member_that_does_not_end_sessions_forgets_those_that_ended() -> None:
     for session_id in range(10):
         sessions.add(session_id, 1500, 0, 0)
         sessions.remove(session_id)
-    sessions.pass_over(60_000)
+    sessions.pass_over()
+    sessions.add(10, 1500, 60_000, 0)
     assert not sessions._buckets
     assert not sessions._overdue
 
@@ -108,11 +109,12 @@ def test_a_member_that_does_not_end_sessions_forgets_those_that_ended() -> None:
 def test_a_member_that_begins_to_end_sessions_has_them_all() -> None:
     sessions = tracker()
     sessions.add(1, 1500, 0, 0)
-    for now_ms in range(1000, 60_001, 1000):
-        sessions.pass_over(now_ms)
+    sessions.pass_over()
+    sessions.add(2, 2500, 30_000, 0)
     sessions.grant_all(60_500)
     assert ended(sessions, 62_000) == []
     assert ended(sessions, 63_000) == [1]
+    assert ended(sessions, 64_000) == [2]
 
 
 def test_the_buckets_of_the_word_dump() -> None:

@@ -87,7 +87,7 @@ class Housekeeping:
         elif member.ends_sessions:
             self._ending = self._reactor.callLater(HEARING_S, self._after_hearing, now_ms)
         else:
-            member.sessions.pass_over(now_ms)
+            member.sessions.pass_over()
 
     def _after_hearing(self, now_ms: int) -> None:
         """End the sessions that were silent at `now_ms` and were not heard since."""

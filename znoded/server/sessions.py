@@ -48,6 +48,7 @@ class SessionTracker:
         #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
         self.get = self._sessions.get
         self._buckets: dict[int, list[LiveSession]] = {}
+        self._keeps_buckets = True
         self._next_bucket_ms = self._boundary_after(now_ms)
         self._overdue: list[LiveSession] = []
         #: How many ended because this member decided so.
@@ -99,15 +100,17 @@ class SessionTracker:
             ended.append(live)
         return ended
 
-    def pass_over(self, now_ms: int) -> None:
-        """Another member ends sessions: look at those whose time may be up after another timeout, and end none."""
-        self._empty_buckets(now_ms)
-        overdue, self._overdue = self._overdue, []
-        for live in overdue:
-            if not live.closing and self._sessions.get(live.session_id) is live:
-                self._put(live, now_ms)
+    def pass_over(self) -> None:
+        """Another process ends sessions. No buckets are kept until `due` is called, so sessions cost no time here."""
+        self._keeps_buckets = False
+        self._buckets.clear()
+        self._overdue.clear()
 
     def _empty_buckets(self, now_ms: int) -> None:
+        if not self._keeps_buckets:
+            self._keeps_buckets = True
+            self._next_bucket_ms = self._boundary_after(now_ms)
+            self._overdue = list(self._sessions.values())  # `due` puts those that have time left into buckets
         while self._next_bucket_ms <= now_ms:
             bucket_ms = self._next_bucket_ms
             self._overdue += [live for live in self._buckets.pop(bucket_ms, ()) if live.bucket_ms == bucket_ms]
@@ -138,5 +141,7 @@ class SessionTracker:
         return self._boundary_after(live.heard_ms + live.timeout_ms)
 
     def _put(self, live: LiveSession, silent_since_ms: int) -> None:
+        if not self._keeps_buckets:
+            return
         live.bucket_ms = max(self._boundary_after(silent_since_ms + live.timeout_ms), self._next_bucket_ms)
         self._buckets.setdefault(live.bucket_ms, []).append(live)

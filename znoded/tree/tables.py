@@ -125,7 +125,7 @@ def meta_of(tree: Tree) -> Changed:
         b"roster": tree.roster,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
-        b"receipts": receipts.encode({key: tree.receipts[key] for key in tree.receipts.keys() & tree.sessions}) or None,
+        b"receipts": receipts.encode({key: at for key, at in tree.receipts.items() if key in tree.sessions}) or None,
         b"tenants": LONG.pack(tree.tenants.since_zxid) if tree.tenants else None,
         **tree.moves.meta(),
         **_zxid_mapping(tree),
