@@ -283,7 +283,7 @@ def test_every_metric_of_a_member_is_documented(znoded_server: Callable[..., Ser
     }
     in_a_cell = documented.pop("In a cluster")
     del documented["Certificates"], documented["During a live migration"], documented["Tenants"]
-    del documented["A proxy"]
+    del documented["A proxy"], documented["Workers"]
     documented["Backups"].remove("znoded_last_backup_timestamp_seconds")  # none was made
     assert set(families) == set().union(*documented.values())
     assert {f"znoded_{name}" for name in COUNTERS} <= in_a_cell

@@ -73,16 +73,19 @@ class ProxyService(FrontEndService):
         """It counts as started before it has an upstream: the members may be started only after it."""
         config, reactor = self._config, self._reactor
         self._front_end = proxy = Proxy(config, reactor, self._own_keys)
+        self._make_pool(proxy)
         access = OperatorAccess(None, lambda: proxy.config.auth)
         self._operators = OperatorListeners(
             proxy.words.server, reactor, partial(garbage_figures, self._garbage), lambda: api_figures(self._api)
         )
-        pages = proxy_pages(proxy, self._operators.metrics, proxy.look_at_readiness, reactor, access)
+        readiness = self._with_workers(proxy.look_at_readiness)
+        pages = proxy_pages(proxy, self._operators.metrics, readiness, reactor, access)
         add_web_page(pages, PageRoutes(proxy, reactor, access))
         if config.auth.kerberos:
             kerberos.prepare(config.auth.kerberos)
         await self._operators.open(pages, Login(config, access))
         proxy.on_listening = partial(self._supervisor.started, "waiting for an upstream")
+        await self._start_workers()
         await proxy.start()
         self._slow_log = SlowLog(reactor, lambda: measured_requests(proxy.stats, config))
         self._slow_log.start()

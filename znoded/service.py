@@ -105,6 +105,7 @@ class MemberService(FrontEndService):
     def _make_parts(self) -> None:
         config, reactor, zoo_cfg = self._config, self._reactor, self._zoo_cfg
         self._front_end = self._member = Member(config, reactor)
+        self._make_pool(self._member)
         if config.cell.members:
             self._member.replica.on_added_again = self._rejoin
         self._access = OperatorAccess(config.data_dir, config.auth)
@@ -146,7 +147,7 @@ class MemberService(FrontEndService):
         pages = admin_pages(
             member.words,
             self._operators.metrics,
-            member.look_at_readiness,
+            self._with_workers(member.look_at_readiness),
             member.backups.to_directory,
             members,
             archive,
@@ -163,6 +164,7 @@ class MemberService(FrontEndService):
         if self._config.backup:
             self._schedule = Schedule(self._config.backup, member.backups, member.replica, self._reactor)
         await take_over_zookeeper_data(self._config, self._reactor)
+        await self._start_workers()
         await self._member.start()
         self._access.create_token()
         self._migration.start()

@@ -19,6 +19,7 @@ ADMIN_SCHEMES = ("digest", "sasl", "kerberos", "x509", "token")
 
 MIB = 1 << 20
 FRAME_BYTES_MOST = 64 * MIB
+WORKERS_MOST = 64
 HOUR_MS = 3_600_000
 INT32_MAX = (1 << 31) - 1
 #: The least time without a leader before an election; fewer heartbeats, and a late one would cause it.
@@ -38,6 +39,8 @@ class ClientConfig:
     proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
     #: Over this time a stop closes the connections of ZooKeeper clients and of the native API.
     drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
+    #: Further processes that serve the connections of these listeners.
+    workers: int = key(values.integer(1, WORKERS_MOST, "", zero="none"), 0)
     tls: TlsConfig | None = section(TlsConfig, optional=True)
 
     @property

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 
 from twisted.python import usage
@@ -22,6 +23,7 @@ class FrontEndOptions(usage.Options):
         ["admin", None, None, "Endpoint for health, metrics and commands over HTTP, '' for none."],
         ["api", None, None, "Endpoint for the native API over HTTP."],
         ["log-format", None, None, "Format of log lines: text or json. [default: text]"],
+        ["workers", None, None, "Number of further processes that share the client ports. [default: 0]"],
     ]
     config: Config
 
@@ -39,6 +41,8 @@ class FrontEndOptions(usage.Options):
         overrides: dict[str, object] = {key: self[name] for name, key in OVERRIDDEN.items() if self[name] is not None}
         if self._client_endpoints:
             overrides["client.listen"] = self._client_endpoints
+        if (workers := self["workers"]) is not None:
+            overrides["client.workers"] = int(workers) if re.fullmatch("-?[0-9]{1,9}", workers) else workers
         try:
             self.load(overrides)
         except ConfigError as error:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.application.service import MultiService, Service
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, gatherResults, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -22,6 +23,7 @@ from znoded.net.reactor import set_up_reactor
 from znoded.net.supervisor import Supervisor
 from znoded.server.feed.listener import listen_for_proxies
 from znoded.server.front_end import FrontEnd
+from znoded.workers.pool import Pool
 
 log = Logger()
 
@@ -54,6 +56,7 @@ class FrontEndService(Service):
         self._reactor = reactor
         self._supervisor = supervisor or Supervisor()
         self._garbage = GarbageCollection(reactor)
+        self._pool: Pool | None = None
         self._api: ApiSite | None = None
         self._api_port: Listener | None = None
         self._proxy_port: Listener | None = None
@@ -78,6 +81,18 @@ class FrontEndService(Service):
     def _begin(self) -> None:
         self._starting = Deferred.fromCoroutine(self._start())
         self._starting.addErrback(self._failed)
+
+    def _make_pool(self, *front_ends: FrontEnd) -> None:
+        """As soon as the front ends are made."""
+        self._pool = Pool(self._reactor, self._config, front_ends) if self._config.client.workers else None
+
+    def _with_workers(self, readiness: Callable[[], Deferred[str]]) -> Callable[[], Deferred[str]]:
+        return partial(self._pool.readiness, readiness) if self._pool else readiness
+
+    async def _start_workers(self) -> None:
+        """Just before the front ends start."""
+        if self._pool:
+            await self._pool.start()
 
     async def _open_ports(self) -> None:
         """The last step of the start."""
@@ -110,6 +125,8 @@ class FrontEndService(Service):
             if drain_s and self._closing is None:
                 await self._close_ports()
                 draining = self._front_end.drain(self._api.open_channels if self._api else ())
+                if self._pool and self._front_end.is_draining:
+                    draining = gatherResults([draining, self._pool.drain()]).addCallback(lambda _both: None)
                 await until_next_signal(self._reactor, draining)
             await (self._closing or self._close())
         finally:
@@ -124,4 +141,6 @@ class FrontEndService(Service):
         await self._close_ports()
         if self._api:
             await self._api.stop()
+        if self._pool:
+            await self._pool.stop()
         await maybeDeferred(self._front_end.stop)

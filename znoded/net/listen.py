@@ -49,8 +49,9 @@ log = Logger()
 class Listener:
     """The ports of one endpoint: several for a name with several addresses, or where IPv6 sockets serve no IPv4."""
 
-    def __init__(self, ports: Sequence[IListeningPort]) -> None:
+    def __init__(self, ports: Sequence[IListeningPort], endpoint: str = "") -> None:
         self.ports = ports
+        self.endpoint = endpoint
 
     def getHost(self) -> IAddress:
         """Where it listens."""
@@ -88,17 +89,27 @@ async def listen(
     `framed` is as for `TlsFactory`. Connections from `balancers` begin with a PROXY header, before any TLS.
     """
     tcp = _parse(endpoint)
+    factory = wrapped_factory(reactor, endpoint, factory, framed=framed, balancers=balancers)
+    if tcp is None:
+        return Listener([await endpoints.serverFromString(reactor, endpoint).listen(factory)], endpoint)
+    if not tcp.interface:
+        return Listener(_listen_everywhere(reactor, tcp, factory), endpoint)
+    if isIPAddress(tcp.interface) or isIPv6Address(tcp.interface):
+        return Listener([_listen_tcp(reactor, tcp, factory)], endpoint)
+    return Listener(await _listen_at_name(reactor, tcp, factory), endpoint)
+
+
+def wrapped_factory(reactor: Any, endpoint: str, factory: Any, *, framed: bool, balancers: Balancers | None) -> Any:
+    """What `listen` puts around `factory`: the TLS of an `ssl:` endpoint, and the reader of PROXY headers."""
+    tcp = _parse(endpoint)
     if tcp and tcp.tls:
         factory = TlsFactory(ReloadingContext(tcp.tls), factory, reactor, framed=framed)
-    if balancers:
-        factory = balancers.in_front_of(factory)
-    if tcp is None:
-        return Listener([await endpoints.serverFromString(reactor, endpoint).listen(factory)])
-    if not tcp.interface:
-        return Listener(_listen_everywhere(reactor, tcp, factory))
-    if isIPAddress(tcp.interface) or isIPv6Address(tcp.interface):
-        return Listener([_listen_tcp(reactor, tcp, factory)])
-    return Listener(await _listen_at_name(reactor, tcp, factory))
+    return balancers.in_front_of(factory) if balancers else factory
+
+
+def is_plain_socket(endpoint: str) -> bool:
+    """Whether Twisted adds no protocol of its own to `wrapped_factory` at this endpoint."""
+    return _parse(endpoint) is not None or endpoint.lower().startswith(("unix:", "systemd:"))
 
 
 async def listen_all(

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import stat
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 #: As twistd's own log file, it is rotated at this size.
 ROTATE_BYTES = 1_000_000
@@ -14,7 +16,8 @@ ROTATE_BYTES = 1_000_000
 class LogFile:
     """Appends, so that it can be truncated, and starts a new file after it was renamed or removed.
 
-    Rotation renames FILE to FILE.1, FILE.1 to FILE.2, and so on. Any thread may write.
+    Rotation renames FILE to FILE.1, FILE.1 to FILE.2, and so on. Any thread may write, and so may other
+    processes with the same path.
     """
 
     def __init__(self, path: str, rotate_bytes: int | None = None, mode: int = 0o666) -> None:
@@ -37,13 +40,27 @@ class LogFile:
 
     def rotate(self) -> None:
         """Start a new file, unless something else just did. A device or a link, such as /dev/stdout, stays."""
-        with self._lock, suppress(OSError):
+        with self._lock, suppress(OSError), self._alone():
             if self._follow_name() or not stat.S_ISREG(os.lstat(self._path).st_mode):
                 return
             for number in sorted(self._rotated_numbers(), reverse=True):
                 os.rename(f"{self._path}.{number}", f"{self._path}.{number + 1}")
             os.rename(self._path, f"{self._path}.1")
             self._follow_name()
+
+    @contextmanager
+    def _alone(self) -> Iterator[None]:
+        """Raises BlockingIOError while another process rotates the file. Closing the descriptor unlocks it too."""
+        try:
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise
+        except OSError:
+            pass  # a file system without locks
+        try:
+            yield
+        finally:
+            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
 
     def _rotated_numbers(self) -> list[int]:
         folder, name = os.path.split(self._path)

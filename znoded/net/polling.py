@@ -117,6 +117,26 @@ class SocketPoller:
         self._receive(accepted)
         return len(clients) == ACCEPT_LIMIT and descriptor < self._descriptors_most
 
+    def adopt(self, clients: Sequence[socket.socket], factory: Any) -> None:
+        """Serve connections that were accepted elsewhere, as if they had come to a port of `factory`."""
+        port = Port(0, factory, reactor=self._reactor)
+        can_poll = self._epoll is not None and not self._epoll.closed and not _adds_tls(factory)
+        polled: list[PolledServer] = []
+        for client in clients:
+            try:
+                if can_poll and client.family != socket.AF_UNIX:
+                    address = client.getpeername()
+                    lean = socket.SocketType(client.family, client.type, 0, client.detach())
+                    polled.append(PolledServer(self, lean, address, port))
+                else:
+                    self._reactor.adoptStreamConnection(client.fileno(), client.family, factory)
+            except OSError:
+                pass  # the client has left already
+            except Exception:
+                log.failure("internal error while accepting a connection; closing it")
+            client.close()
+        self._receive(polled)
+
     def add(self, descriptor: int, transport: PolledServer) -> None:
         """Read this one when it is ready."""
         if self._transports.get(descriptor) is not transport:  # not one of this number that was accepted in vain

@@ -67,7 +67,8 @@ class Proxy(FrontEnd):
 
     def statuses(self) -> list[ProxyStatus]:
         """Of this proxy, and of those below it."""
-        own = ProxyStatus(self.name, self.address, __version__, len(self.admission), self.upstream.lag_ms, "")
+        connections = len(self.words.server.connections())
+        own = ProxyStatus(self.name, self.address, __version__, connections, self.upstream.lag_ms, "")
         return [own, *(each._replace(via=each.via or own.name) for each in self.feed.proxies())]
 
     @property

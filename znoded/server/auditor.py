@@ -27,6 +27,11 @@ class Auditor:
         #: Session id and attach, oldest first.
         self._departed: dict[tuple[int, int], None] = {}
 
+    def server(self, operation: str, result: str) -> None:
+        """serverStart or serverStop."""
+        if not self._member.is_worker:
+            self.log.server(operation, result)
+
     def connection_lost(self, connection: ClientConnection) -> None:
         """A client does not escape the log by leaving before its answer."""
         if connection.sequence > connection.answered_sequence:
@@ -41,7 +46,7 @@ class Auditor:
         _, session_id, attach, _, op, _ = HEAD.unpack_from(command)
         changes = ((event, path) for event, path, _ in self._member.tree.events)
         try:
-            if op == Op.CLOSE_SESSION and self._member.serving:
+            if op == Op.CLOSE_SESSION and self._member.serving and not self._member.is_worker:
                 for path in (path for event, path in changes if event == EventType.NODE_DELETED):
                     self.log.ephemeral_deleted(session_id, path)
             elif op in AUDITED and self._is_from_here(session_id, attach):

@@ -57,7 +57,7 @@ class Figures(ABC):
         yield Text("server_state", self.mode)
         yield Gauge("uptime", self.uptime_ms, "Time since the start, in ms")
         yield from descriptor_figures()
-        yield from self._client_figures()
+        yield from self.client_figures()
         yield from self._batching_figures()
         yield from self._tree_figures()
         yield from tenant_figures(self._member)
@@ -104,7 +104,8 @@ class Figures(ABC):
         """Sizes on disk of the checkpoint and of the log."""
         return 0, 0
 
-    def _client_figures(self) -> Iterator[Figure]:
+    def client_figures(self) -> Iterator[Figure]:
+        """Those of its connections and requests."""
         member = self._member
         stats, admission, handshake = member.stats, member.admission, member.handshake
         yield Gauge("avg_latency", stats.latency_avg_ms, "Mean request latency, in ms")

@@ -77,7 +77,7 @@ class FrontEnd(MemberState):
         """Recover what is on disk, then serve. Fails with the error that says what is in the way."""
         if self.config.audit.enabled:
             self.delivery.auditor = Auditor(self)
-            self.delivery.auditor.log.server("serverStart", "success")
+            self.delivery.auditor.server("serverStart", "success")
         starting = self.backend.start()
         waits_for_peers = not self.backend.standalone and not starting.called
         if waits_for_peers:
@@ -154,7 +154,7 @@ class FrontEnd(MemberState):
         self._dismiss_clients()  # whose last writes a full disk did not take
         self.poller.stop()
         if self.delivery.auditor is not None:
-            self.delivery.auditor.log.server("serverStop", "invoked")
+            self.delivery.auditor.server("serverStop", "invoked")
 
     def _leave_room_for_files(self) -> None:
         room = room_for_connections()

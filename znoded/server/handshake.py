@@ -37,6 +37,13 @@ from znoded.tree.sessions import (
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 #: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
 CONNECT_REQUEST_BYTES_MOST = 128 * 1024
+#: The marks of a parent and its workers differ only in so many low bits.
+SIBLING_BITS = 10
+
+
+def sibling_mark(mark: int, count: int) -> int:
+    """The mark of the `count`th worker process of the parent with `mark`."""
+    return mark ^ count % (1 << SIBLING_BITS)
 
 
 class Handshake:
@@ -46,8 +53,7 @@ class Handshake:
         self._member = member
         self._resumes = resumes
         self.new_sessions = NewSessions(member, reactor, self._open)
-        self._mark = int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
-        self._first_attach = self._next_attach(0)
+        self.attach_as(member.number, int.from_bytes(secrets.token_bytes(MARK_BITS // 8)))
         #: Connections that wait for a session, by its id and their attach: its command is on its way through the log.
         self._opening: dict[tuple[int, int], ClientConnection] = {}
         #: As `ReadGate.confirm`, for what ZooKeeper has committed; set by the `MigrationListener`.
@@ -55,6 +61,16 @@ class Handshake:
         self.request_count = 0
         self.zxid_ahead_count = 0
         self.revalidate_count = 0  # those that asked for a session they had
+
+    @property
+    def mark(self) -> int:
+        """That of this process, in each attach."""
+        return self._mark
+
+    def attach_as(self, number: int, mark: int) -> None:
+        """Before the first connection: what its attach is made of. A worker uses the number of its parent."""
+        self._number, self._mark = number, mark
+        self._first_attach = self._next_attach(0)
 
     def forget_all(self) -> None:
         """What would answer those that wait may have been applied unseen; they are closed."""
@@ -70,10 +86,9 @@ class Handshake:
         if words.is_word(word):
             self._received(connection)
             connection.is_reading = False  # nothing more is, and `stat` and `cons` show it
-            answer = words.answer(word, data[4:])
-            if answer:
-                connection.put(answer)
-            connection.finish()
+            connection.state = OPENING
+            words.ask(word, data[4:], partial(self._answer_word, connection))
+            connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
             return b""
         if may_be_header(word):
             self._member.cut_off(
@@ -101,6 +116,12 @@ class Handshake:
         self.revalidate_count += request.session_id != 0
         self._connect(connection, request)
         return data[4 + length :]
+
+    def _answer_word(self, connection: ClientConnection, answer: bytes) -> None:
+        if not connection.has_ended:
+            if answer:
+                connection.put(answer)
+            connection.close_when_answered()
 
     def _received(self, connection: ClientConnection) -> None:
         """Count a packet that the pipeline does not see."""
@@ -192,12 +213,12 @@ class Handshake:
         return self._member.open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:
-        return next_attach(attach, self._member.number, self._mark)
+        return next_attach(attach, self._number, self._mark)
 
     def _is_own(self, attach: int) -> bool:
-        """Whether a connection to this process has this attach. Proxies share a number, and differ in their marks."""
-        number = self._member.number
-        return attach_member(attach) == number and (number != AT_A_PROXY or attach_mark(attach) == self._mark)
+        """Whether a connection to this server has this attach. Proxies share a number, and differ in their marks."""
+        is_sibling = (attach_mark(attach) ^ self._mark) >> SIBLING_BITS == 0
+        return attach_member(attach) == self._number and (self._number != AT_A_PROXY or is_sibling)
 
     def session_created(self, session_id: int, attach: int, error: int) -> None:
         """A new session came out of the log: watch over it, and let its client in if it waits here.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -33,11 +34,38 @@ class ClientFactory(ServerFactory):
         return connection
 
 
+def label_of(kind: str, endpoint: str) -> str:
+    """Names an endpoint of `client.listen` or `client.tls.listen` in a parent and in its workers."""
+    return f"{kind} {endpoint}"
+
+
+class Ports:
+    """Opens the client ports of a process that has them to itself. With workers, subclasses take its place."""
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+
+    async def open(
+        self, kind: str, endpoints: Sequence[str], factory: Any, poller: SocketPoller, balancers: Balancers | None
+    ) -> list[Listener]:
+        """Raises CannotListenError or TlsFilesError."""
+        listeners = await listen_all(self._reactor, endpoints, factory, framed=True, balancers=balancers)
+        for listener in listeners:
+            self.opened(label_of(kind, listener.endpoint), listener, poller)
+        return listeners
+
+    def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
+        """Decide who accepts at this listener."""
+        for port in listener.ports:
+            poller.take_over(port)
+
+
 class Listeners:
     """The listening ports of one member."""
 
     def __init__(self, reactor: Any) -> None:
         self._reactor = reactor
+        self.ports = Ports(reactor)
         self._plain: list[Listener] = []
         self._tls: list[Listener] = []
 
@@ -63,12 +91,9 @@ class Listeners:
             else None
         )
         plain = secure(accepts_plain=True) if secure and tls and tls.port_unification else factory
-        self._plain = await listen_all(self._reactor, config.listen, plain, framed=True, balancers=balancers)
-        for listener in self._plain:
-            for port in listener.ports:
-                poller.take_over(port)
+        self._plain = await self.ports.open("plain", config.listen, plain, poller, balancers)
         if secure:
-            self._tls = await listen_all(self._reactor, config.tls_listen, secure(), balancers=balancers)
+            self._tls = await self.ports.open("tls", config.tls_listen, secure(), poller, balancers)
 
     @property
     def plain_addresses(self) -> list[IAddress]:

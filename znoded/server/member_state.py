@@ -63,6 +63,8 @@ class MemberState:
 
     #: Answers the four-letter words; set by whoever knows the back end's figures.
     words: Words
+    #: Whether it is a part of another process' server, which then logs what concerns the whole.
+    is_worker = False
 
     def __init__(self, config: Config, reactor: Any, backend: Backend) -> None:
         self.config = config

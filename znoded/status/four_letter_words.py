@@ -68,6 +68,8 @@ class Words:
     def __init__(self, server: ServerView, allow: Collection[str]) -> None:
         self.server = server
         self.trace_mask = DEFAULT_TRACE_MASK
+        #: Calls its second argument when `server` has what a word needs. That takes a while if there are workers.
+        self.refresh: Callable[[bytes, Callable[[], None]], None] = lambda _word, then: then()
         self.allow(allow)
         self._always: dict[bytes, Callable[[], str]] = {
             b"ruok": lambda: "imok",
@@ -100,6 +102,10 @@ class Words:
     def is_word(self, first_bytes: bytes) -> bool:
         """Whether the first four bytes of a connection are a word, and not the length of a frame."""
         return first_bytes in self._known
+
+    def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
+        """Call `then` with the `answer`, now or a little later."""
+        self.refresh(word if self.is_allowed(word) else b"", lambda: then(self.answer(word, argument)))
 
     def answer(self, word: bytes, argument: bytes) -> bytes:
         """What to send before the connection is closed, for a word that `is_word` knows.

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from twisted.internet.address import UNIXAddress
 from twisted.internet.protocol import Protocol as TwistedProtocol
 from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
@@ -155,7 +156,7 @@ class PeerConnection(TwistedProtocol):
 
 def _tune(transport: Any) -> None:
     """Small frames leave at once, and a connection that is dead is noticed."""
-    if hasattr(transport, "setTcpNoDelay"):
+    if hasattr(transport, "setTcpNoDelay") and not isinstance(transport.getPeer(), UNIXAddress):
         transport.setTcpNoDelay(True)
     tcp = getattr(transport, "transport", transport)  # that of TLS, or itself
     handle = tcp.getHandle() if hasattr(tcp, "getHandle") else None

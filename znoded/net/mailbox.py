@@ -1,0 +1,98 @@
+"""Passes open sockets from one process to another."""
+
+from __future__ import annotations
+
+import json
+import socket
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from twisted.internet.interfaces import IReadDescriptor
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+#: Sockets in one datagram, and the size of its text.
+SOCKETS_MOST = 32
+TEXT_BYTES_MOST = 2048
+#: Datagrams taken before the reactor has its turn again.
+READS_MOST = 16
+
+Take = Callable[[str, list[socket.socket]], None]
+
+
+@implementer(IReadDescriptor)
+class Mailbox:
+    """One end of a pair of datagram sockets. A datagram has a label and some sockets.
+
+    Each datagram is received exactly once, even if two processes have the receiving end. So a sender who keeps both
+    ends can take back what the receiver has not taken.
+    """
+
+    def __init__(self, end: socket.socket) -> None:
+        end.setblocking(False)
+        self._end = end
+        self._reactor: Any = None
+        self._take: Take
+
+    @classmethod
+    def pair(cls) -> tuple[Mailbox, Mailbox]:
+        """Raises OSError."""
+        one, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+        return cls(one), cls(other)
+
+    def send(self, label: str, sockets: Sequence[socket.socket]) -> bool:
+        """Send the sockets and close them here. False, and nothing done, if there is no room."""
+        text = json.dumps([time.monotonic(), label]).encode()
+        try:
+            socket.send_fds(self._end, [text], [each.fileno() for each in sockets])
+        except OSError:
+            return False
+        for each in sockets:
+            each.close()
+        return True
+
+    def receive(self) -> tuple[str, list[socket.socket]] | None:
+        """The oldest datagram, if there is one. The kernel closes sockets for which no descriptor is free."""
+        try:
+            text, descriptors, _flags, _address = socket.recv_fds(self._end, TEXT_BYTES_MOST, SOCKETS_MOST)
+        except OSError:
+            return None
+        return json.loads(text)[1], [socket.socket(fileno=descriptor) for descriptor in descriptors]
+
+    def oldest_age_s(self) -> float | None:
+        """How long the oldest datagram has waited; None if there is none."""
+        try:
+            text = self._end.recv(TEXT_BYTES_MOST, socket.MSG_PEEK)
+        except OSError:
+            return None
+        return float(time.monotonic() - json.loads(text)[0])
+
+    def start_reading(self, reactor: Any, take: Take) -> None:
+        """Call `take(label, sockets)` for each datagram."""
+        self._reactor, self._take = reactor, take
+        reactor.addReader(self)
+
+    def stop_reading(self) -> None:
+        if self._reactor is not None:
+            self._reactor.removeReader(self)
+            self._reactor = None
+
+    def close(self) -> None:
+        self.stop_reading()
+        self._end.close()
+
+    def fileno(self) -> int:
+        return self._end.fileno()
+
+    def doRead(self) -> None:
+        for _ in range(READS_MOST):
+            if (datagram := self.receive()) is None:
+                return
+            self._take(*datagram)
+
+    def connectionLost(self, reason: Failure) -> None:
+        """The reactor stops."""
+
+    def logPrefix(self) -> str:
+        return "mailbox"

@@ -1,0 +1,251 @@
+"""The workers of a parent: starts them, feeds them, restarts them and stops them."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, cast
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.inherited import settings_of
+from znoded.server.feed.listener import proxy_acceptor
+from znoded.server.front_end import FrontEnd
+from znoded.server.handshake import sibling_mark
+from znoded.status.figures import Counter, Figure, Gauge
+from znoded.status.server_view import ServerView
+from znoded.workers.child import Child
+from znoded.workers.dispatcher import Dispatcher
+from znoded.workers.messages import HEARTBEAT_S, Heartbeat, Settings, Start, Stop, SurveyAnswer, Word, WordAnswer
+from znoded.workers.surveys import Surveys
+from znoded.workers.whole_server import WholeServer
+from znoded.zab_raft.replica.waiters import Waiters
+
+#: A worker without a heartbeat for so long is killed. One that does not serve yet may be loading a large snapshot.
+HUNG_S = 10
+HUNG_WHILE_STARTING_S = 60
+#: The delay of a restart doubles with each end in a row; a worker that lived for `STABLE_S` breaks the row.
+RESTART_S_LEAST = 0.1
+RESTART_S_MOST = 30.0
+STABLE_S = 60.0
+#: How long the parent's start waits for the workers' interpreters, and its stop for their end.
+LAUNCH_S = 10.0
+STOP_S = 5.0
+STARTING = "the workers are starting"
+
+log = Logger()
+
+
+@dataclass(slots=True)
+class _Slot:
+    """A worker, through all its processes."""
+
+    number: int
+    child: Child | None = None
+    restart_count: int = 0
+    delay_s: float = 0.0
+    timer: Any = None
+    #: Its first process has neither served nor ended yet.
+    is_new: bool = True
+
+
+class Pool:
+    """Make it before the front ends start, and before anything else takes their `words.server`."""
+
+    def __init__(self, reactor: Any, config: Config, front_ends: Sequence[FrontEnd]) -> None:
+        """There is a front end for each cell of `config`."""
+        self._reactor = reactor
+        self._config = config
+        self._front_ends = front_ends
+        self._slots = [_Slot(number) for number in range(1, config.client.workers + 1)]
+        self._waiters = Waiters(reactor)
+        self._looking = LoopingCall(self._look)
+        self._looking.clock = reactor
+        self._is_stopping = False
+        self._spawn_count = 0
+        self._settings = self._current_settings()
+        self._held_until_s: float | None = None
+        self.ports = Dispatcher(reactor, self._takers, self._may_accept)
+        self._servers = [WholeServer(each.words.server, self._figures) for each in front_ends]
+        self._surveys = [Surveys(reactor, cell, each, self._responsive) for cell, each in enumerate(self._servers)]
+        self._mark = front_ends[0].handshake.mark
+        for front_end, server, surveys in zip(front_ends, self._servers, self._surveys, strict=True):
+            front_end.feed.is_enabled = True
+            front_end.handshake.attach_as(front_end.number, self._mark)
+            front_end.listeners.ports = self.ports
+            front_end.words.server = cast(ServerView, server)
+            front_end.words.refresh = surveys.refresh
+
+    @property
+    def _children(self) -> list[Child]:
+        return [slot.child for slot in self._slots if slot.child is not None]
+
+    # ---- life
+
+    def start(self) -> Deferred[None]:
+        """Fires when the processes run, so that they lack only their copies of the tree. It never fails."""
+        for slot in self._slots:
+            self._spawn(slot)
+        self._looking.start(HEARTBEAT_S, now=False)
+        return self._waiters.until(lambda: all(child.serves for child in self._children), LAUNCH_S)
+
+    def drain(self) -> Deferred[None]:
+        """Have the workers close their connections over `client.drain_ms` and end. Fires then, or when cancelled."""
+        self._ask_to_stop(with_drain=True)
+        ended = self._waiters.until(lambda: not self._children, self._config.client.drain_ms / 1000)
+        return ended.addErrback(lambda _cancelled: None)
+
+    async def stop(self) -> None:
+        """End all processes. The front ends have to serve until then, so that writes under way are answered."""
+        self._ask_to_stop(with_drain=False)
+        await self._waiters.until(lambda: not self._children, STOP_S)
+        for child in self._children:
+            log.warn("worker {worker} did not stop within {s:g} s; killing it", worker=child.number, s=STOP_S)
+            child.kill()
+        await self._waiters.until(lambda: not self._children, STOP_S)
+        if self._looking.running:
+            self._looking.stop()
+
+    def _ask_to_stop(self, *, with_drain: bool) -> None:
+        self._is_stopping = True
+        for slot in self._slots:
+            if slot.timer is not None and slot.timer.active():
+                slot.timer.cancel()
+        for child in self._children:
+            if child.serves:
+                child.send(Stop(with_drain))
+            else:
+                child.kill()  # it has no clients yet
+
+    def _spawn(self, slot: _Slot) -> None:
+        marks = {self._mark, *(child.mark for child in self._children)}
+        while (mark := sibling_mark(self._mark, self._spawn_count)) in marks:
+            self._spawn_count += 1
+        self._spawn_count += 1
+        try:
+            slot.child = child = Child(self._reactor, slot.number, mark, self)
+        except OSError as error:
+            self._restart_later(slot, f"cannot be started: {error}")
+            return
+        log.info("started worker {worker} as process {pid}", worker=slot.number, pid=child.pid)
+        child.mailbox.start_reading(self._reactor, partial(self._dialled, child))
+        config = replace(self._config, auth=replace(self._config.auth, sasl_users=self._settings.sasl_users))
+        child.send(Start(config, self._front_ends[0].number, mark))
+
+    def _restart_later(self, slot: _Slot, what: str) -> None:
+        slot.is_new = False
+        slot.restart_count += 1
+        slot.delay_s = min(max(2 * slot.delay_s, RESTART_S_LEAST), RESTART_S_MOST)
+        log.error("worker {worker} {what}; restarting it in {s:g} s", worker=slot.number, what=what, s=slot.delay_s)
+        slot.timer = self._reactor.callLater(slot.delay_s, self._spawn, slot)
+
+    def _look(self) -> None:
+        """Silence is counted in looks: a parent that was paused itself has not read the heartbeats yet."""
+        self.ports.own_load = sum(len(front_end.admission) for front_end in self._front_ends)
+        self.ports.resume()
+        for child in self._children:
+            child.silent_looks += 1
+            limit_s = HUNG_S if child.serves and all(child.serves) else HUNG_WHILE_STARTING_S
+            if child.silent_looks == limit_s / HEARTBEAT_S:
+                log.error("worker {worker} has not responded for {s} s; killing it", worker=child.number, s=limit_s)
+                child.kill()
+        if (settings := self._current_settings()) != self._settings:
+            self._settings = settings
+            for child in self._children:
+                child.send(settings)
+
+    def _current_settings(self) -> Settings:
+        return Settings(dict(self._config.auth.sasl_users), [settings_of(each.config) for each in self._front_ends])
+
+    # ---- what the workers do
+
+    def _dialled(self, child: Child, label: str, ends: list[socket.socket]) -> None:
+        """A worker sends a socket for each connection to the feed of a cell. It needs no secret and no TLS."""
+        acceptor = proxy_acceptor(self._reactor, Config(), self._front_ends[int(label)].feed)
+        for end in ends:
+            with end:
+                connection = self._reactor.adoptStreamConnection(end.fileno(), end.family, acceptor).protocol
+            connection.host = connection.where = f"worker {child.number}"
+
+    def received(self, child: Child, message: object) -> None:
+        match message:
+            case Heartbeat(serves, reports):
+                for server, report in zip(self._servers, reports, strict=True):
+                    server.reports[child.number] = report
+                if any(serves) and self._serves_all(child):
+                    self._slots[child.number - 1].is_new = False
+                    self.ports.resume()
+                self._waiters.poke()
+            case SurveyAnswer(cell):
+                self._surveys[cell].answered(child, message)
+            case Word(cell, number, word, argument):
+                self._front_ends[cell].words.ask(word, argument, lambda text: child.send(WordAnswer(number, text)))
+
+    def ended(self, child: Child, how: str) -> None:
+        slot = self._slots[child.number - 1]
+        slot.child = None
+        child.take_back(self.ports.place)
+        for server, surveys in zip(self._servers, self._surveys, strict=True):
+            server.worker_ended(child.number)
+            surveys.forget(child)
+        if not self._is_stopping:
+            if self._reactor.seconds() - child.started_s >= STABLE_S:
+                slot.delay_s = 0.0
+            self._restart_later(slot, how)
+        self._waiters.poke()
+
+    # ---- who gets connections
+
+    def _responsive(self) -> list[Child]:
+        return [child for child in self._children if child.is_responsive]
+
+    def _serves_all(self, child: Child) -> bool:
+        """Whether it serves every cell that its parent does."""
+        return all(serves or not own.has_leader for serves, own in zip(child.serves, self._servers, strict=True))
+
+    @property
+    def _shares(self) -> bool:
+        """Not while ZooKeeper orders the writes: the cutover counts on each member to know all its sessions."""
+        if self._is_stopping or any(front_end.follows for front_end in self._front_ends):
+            return False
+        return any(server.has_leader for server in self._servers)
+
+    def _takers(self) -> list[Child]:
+        return list(filter(self._serves_all, self._responsive())) if self._shares else []
+
+    @property
+    def _awaits_workers(self) -> bool:
+        return any(slot.is_new for slot in self._slots) and self._shares
+
+    def _may_accept(self) -> bool:
+        """After a restart all clients come back at once, and would stay with the parent. They can wait a little."""
+        if not self._awaits_workers:
+            return True
+        now_s: float = self._reactor.seconds()
+        if self._held_until_s is None:
+            self._held_until_s = now_s + min(self._front_ends[0].config.session_timeout_min_ms / 2000, 2.0)
+        return now_s >= self._held_until_s
+
+    # ---- what operators are told
+
+    def readiness(self, look: Callable[[], Deferred[str]]) -> Deferred[str]:
+        """That of the front ends, but not ready until the first processes serve or have failed."""
+        return look().addCallback(lambda fault: fault or (STARTING if self._awaits_workers else ""))
+
+    def _figures(self) -> Iterator[Figure]:
+        yield Gauge("workers", len(self._slots), "Workers that are configured")
+        serving = [child for child in self._responsive() if any(child.serves)]
+        yield Gauge("workers_serving", len(serving), "Workers that serve clients")
+        for slot in self._slots:
+            label = {"worker": str(slot.number)}
+            reports = [server.reports[slot.number] for server in self._servers if slot.number in server.reports]
+            connections = sum(report.connection_count for report in reports)
+            packets = sum(report.stats.packets_received for report in reports)
+            yield Gauge("worker_connections", connections, "Open client connections of a worker", label)
+            yield Counter("worker_packets_received", packets, "Requests that a worker's process received", label)
+            yield Counter("worker_restarts", slot.restart_count, "Times that a worker ended unasked", label)

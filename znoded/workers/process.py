@@ -1,0 +1,179 @@
+"""The process of a worker. It does what its parent says, logs to it, and ends with it."""
+
+from __future__ import annotations
+
+import ctypes
+import itertools
+import json
+import os
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import CancelledError, Deferred, gatherResults, maybeDeferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilterPredicate, globalLogBeginner
+from twisted.python.failure import Failure
+
+from znoded.access import kerberos
+from znoded.config import Config
+from znoded.net.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
+from znoded.net.garbage_collection import GarbageCollection
+from znoded.net.json_log import JsonFileObserver
+from znoded.net.mailbox import Mailbox
+from znoded.net.reactor import set_up_reactor
+from znoded.status.four_letter_words import TRACE_MASK_BYTES
+from znoded.status.slow_log import SlowLog, measured_requests
+from znoded.workers.messages import (
+    CHANNEL_DESCRIPTOR,
+    HEARTBEAT_S,
+    MAILBOX_DESCRIPTOR,
+    Channel,
+    Heartbeat,
+    Settings,
+    Start,
+    Stop,
+    Survey,
+    SurveyAnswer,
+    Word,
+    WordAnswer,
+)
+from znoded.workers.report import RESET_WORDS, report_of
+from znoded.workers.worker import HandedPorts, Worker, route_to_parent
+
+#: Of prctl(2).
+PR_SET_PDEATHSIG = 1
+#: For what is left to send after the stop.
+LAST_ANSWERS_S = 0.05
+
+log = Logger()
+
+
+def run() -> None:
+    """Serve until the parent says otherwise, or is gone."""
+    with suppress(AttributeError, OSError):  # only Linux has it. It also ends a worker that hangs
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    levels = LogLevelFilterPredicate(LogLevel.info)
+    levels.setLogLevelForNamespace("twisted", LogLevel.warn)
+    observer: Any = JsonFileObserver(sys.stdout.write, sys.stdout.flush)
+    globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
+    reactor = set_up_reactor()
+    exit_on_fatal_errors()
+    process = _Process(reactor)
+    signal.signal(signal.SIGTERM, lambda *_: reactor.callFromThread(process.stop, with_drain=True))
+    reactor.run(installSignalHandlers=False)
+
+
+class _Process:
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+        self._channel = Channel(self._received, self._parent_gone)
+        self._channel.adopt(reactor, CHANNEL_DESCRIPTOR, socket.AF_UNIX)
+        self._mailbox = Mailbox(socket.socket(fileno=MAILBOX_DESCRIPTOR))
+        self._ports = HandedPorts(reactor)
+        self._garbage = GarbageCollection(reactor)
+        self._workers: list[Worker] = []
+        self._sasl_users: dict[str, str] = {}
+        self._asked: dict[int, Callable[[bytes], None]] = {}
+        self._word_numbers = itertools.count()
+        self._starting: list[Deferred[None]] = []
+        self._draining: Deferred[Any] | None = None
+        self._is_stopping = False
+
+    def _parent_gone(self) -> None:
+        """Its clients have to look elsewhere at once, and it has nothing to save."""
+        os._exit(EXIT_STATUS)
+
+    def _received(self, message: object) -> None:
+        match message:
+            case Start():
+                maybeDeferred(self._start, message).addErrback(self._failed)
+            case Settings(sasl_users, inherited):
+                self._sasl_users.clear()
+                self._sasl_users.update(sasl_users)
+                for worker, settings in zip(self._workers, inherited, strict=True):
+                    worker.inherit(json.loads(json.dumps(settings)))
+            case Stop(with_drain):
+                self.stop(with_drain=with_drain)
+            case Survey(cell, number, words):
+                worker = self._workers[cell]
+                for word in words & RESET_WORDS:
+                    worker.words.render(word)
+                self._channel.send(SurveyAnswer(cell, number, report_of(worker, worker.figures, words)))
+            case WordAnswer(number, text):
+                self._asked.pop(number)(text)
+
+    # ---- the start
+
+    def _start(self, start: Start) -> None:
+        config = start.config
+        assert isinstance(config.auth.sasl_users, dict)
+        self._sasl_users = config.auth.sasl_users
+        self._garbage.start()
+        if config.auth.kerberos:
+            kerberos.prepare(config.auth.kerberos)
+        self._make_worker(start, config)
+        for worker in self._workers:
+            starting = worker.start().addCallback(self._started, worker)
+            self._starting.append(starting.addErrback(self._failed))
+        self._mailbox.start_reading(self._reactor, self._ports.take)
+        beating = LoopingCall(self._beat)
+        beating.clock = self._reactor
+        beating.start(HEARTBEAT_S)
+
+    def _make_worker(self, start: Start, config: Config) -> Worker:
+        cell = len(self._workers)
+        route = route_to_parent(self._reactor, self._mailbox, cell)
+        worker = Worker(config, self._reactor, route, partial(self._relay, cell))
+        worker.handshake.attach_as(start.member_number, start.mark)
+        worker.listeners.ports = self._ports
+        self._workers.append(worker)
+        return worker
+
+    def _started(self, _none: None, worker: Worker) -> None:
+        SlowLog(self._reactor, lambda: measured_requests(worker.stats, worker.config)).start()
+        if sum(each.serving for each in self._workers) == 1:
+            self._garbage.freeze()
+        self._beat()
+
+    def _failed(self, failure: Failure) -> None:
+        if not failure.check(CancelledError):
+            if failure.type.__module__ == "builtins" and not failure.check(OSError):
+                log.failure("cannot start", failure)
+            exit_in_failure(self._reactor, f"the worker cannot start: {failure.getErrorMessage()}")
+
+    # ---- while it runs
+
+    def _beat(self) -> None:
+        serves = [worker.figures.has_leader and not self._is_stopping for worker in self._workers]
+        reports = [report_of(worker, worker.figures) for worker in self._workers]
+        self._channel.send(Heartbeat(serves, reports, self._ports.taken_count))
+
+    def _relay(self, cell: int, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
+        number = next(self._word_numbers)
+        self._asked[number] = then
+        self._channel.send(Word(cell, number, word, argument[:TRACE_MASK_BYTES]))
+
+    # ---- the stop
+
+    def stop(self, *, with_drain: bool) -> None:
+        """Under systemd, SIGTERM comes together with the parent's request. So a second one changes nothing."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self._mailbox.stop_reading()  # the parent takes back what waits there
+            self._beat()
+            self._draining = gatherResults([worker.drain() for worker in self._workers if with_drain])
+            self._draining.addBoth(lambda _drained: self._close())
+        elif self._draining is not None and not with_drain:
+            self._draining.cancel()
+
+    def _close(self) -> None:
+        self._draining = None
+        for starting in self._starting:
+            starting.cancel()
+        stopped = gatherResults([worker.stop() for worker in self._workers])
+        stopped.addBoth(lambda _stopped: self._reactor.callLater(LAST_ANSWERS_S, os._exit, 0))
