@@ -15,6 +15,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.test_tls import Authority, Files, client_context
 from znoded.jute.frames import frame
+from znoded.net import handshake_queue
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
 from znoded.net.tls import ReloadingContext
 from znoded.net.tls_transport import TlsFactory
@@ -107,6 +108,7 @@ def test_failed_handshakes_do_not_flood_the_log(tmp_path: Path) -> None:
         for _ in range(100):
             connection = Connection(factory)
             connection.server.dataReceived(frame(bytes(44)))
+            factory.reactor.advance(0)
             connection.server.connectionLost()
     assert len(events) == LINES_PER_ADDRESS + 1
     assert "does not speak TLS" in formatEvent(events[0])
@@ -120,3 +122,30 @@ def test_a_tcp_health_check_and_a_good_handshake_are_not_logged(tmp_path: Path) 
         connection.shake_hands()
         connection.server.connectionLost()
     assert not events
+
+
+def test_a_queued_handshake_runs_later_unless_its_client_gave_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(handshake_queue, "SLICE_S", 0)
+    factory = factory_in(tmp_path)
+    staying, leaving = Connection(factory), Connection(factory)
+    with capturedLogs() as events:
+        for connection in staying, leaving:
+            connection.shake_hands()
+            assert not connection.socket.writes
+        leaving.server.connectionLost()
+        factory.reactor.advance(0)
+    assert not events
+    assert not leaving.socket.writes
+    staying.shake_hands()
+    staying.server.write(b"imok")
+    assert staying.records() == [b"imok"]
+
+
+def test_a_proxy_header_from_an_unlisted_address_is_named_in_the_log(tmp_path: Path) -> None:
+    connection = Connection(factory_in(tmp_path))
+    with capturedLogs() as events:
+        connection.server.dataReceived(b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n")
+        connection.server.connectionLost()
+    assert "its address is not in proxy_protocol_from" in formatEvent(events[0])

@@ -83,6 +83,17 @@ def test_the_leader_hears_of_correct_passwords_at_once_and_in_one_report(house):
     assert proposed(house) == {ATTACH: 9}
 
 
+def test_retries_do_not_keep_alive_a_session_that_a_tenants_move_ends(house):
+    ((session_id, _),) = sessions = orphans(house, 1)
+    house.member.tree.moves.ending.add(session_id)
+    heard_ms = house.member.sessions.get(session_id).heard_ms
+    house.now_ms += 1000
+    (client,) = come_back(house, sessions)
+    assert (client.is_closed, client.frames()) == (True, [])
+    assert house.member.sessions.get(session_id).heard_ms == heard_ms
+    assert not reports(house)
+
+
 def test_clients_that_are_ahead_share_one_confirmation_and_are_heard_before_it(house):
     sessions = orphans(house, 50)
     house.replica.confirms = None

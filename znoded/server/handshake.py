@@ -135,6 +135,9 @@ class Handshake:
             connection.abort()
             return
         live = None if member.is_read_only else self._session_of(request)
+        if live is not None and live.session_id in member.tree.moves.ending:
+            connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
+            return
         if live is not None:
             self._resumes.heard(connection, live)  # or its expiry could overtake the attach
         if (member.has_storm or len(self.new_sessions)) and connection.client_has_closed:
