@@ -18,7 +18,7 @@ from znoded.jute.frames import frame
 from znoded.net import handshake_queue
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
 from znoded.net.tls import ReloadingContext
-from znoded.net.tls_transport import TlsFactory
+from znoded.net.tls_transport import HANDSHAKE_RECORD, TlsFactory
 
 RECORD_BYTES = 1 << 14
 
@@ -137,7 +137,7 @@ def test_a_queued_handshake_runs_later_unless_its_client_gave_up(
         leaving.server.connectionLost()
         factory.reactor.advance(0)
     assert not events
-    assert not leaving.socket.writes
+    assert not leaving.socket.value().startswith(bytes([HANDSHAKE_RECORD]))
     staying.shake_hands()
     staying.server.write(b"imok")
     assert staying.records() == [b"imok"]

@@ -1,3 +1,5 @@
+"""Proxies and their upstreams in memory, on a fake clock."""
+
 import pytest
 
 from tests.proxy.harness import Net
