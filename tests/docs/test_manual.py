@@ -43,7 +43,7 @@ def test_the_public_names_are_those_that_the_packages_export():
 
 
 def test_architecture_has_the_layers_that_are_enforced():
-    rows = re.findall(r"^\| (\d) \| `(\w+)", (DOCS / "architecture.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| (\d+) \| `(\w+)", (DOCS / "architecture.md").read_text(), re.MULTILINE)
     present = {path.stem for path in (ROOT / "znoded").iterdir()}
     assert set(rows) == {(str(depth), name) for depth, layer in enumerate(LAYERS, 1) for name in layer & present}
 

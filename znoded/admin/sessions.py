@@ -7,6 +7,7 @@ from http import HTTPStatus
 from itertools import islice
 from typing import Any
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
@@ -24,6 +25,7 @@ from znoded.admin.json_routes import (
 )
 from znoded.net.wall_clock import wall_ms
 from znoded.server.front_end import FrontEnd
+from znoded.status.server_view import ConnectionView
 from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import AT_A_PROXY, Session, as_long, attach_member
 
@@ -58,6 +60,7 @@ class Sessions(JsonRoutes):
         after = number_parameter(request, "after", most=ID_MOST)
         limit = number_parameter(request, "limit", 1, PAGE_SESSIONS) or PAGE_SESSIONS
         await catch_up_unless_declined(request, member, self._reactor)
+        at_workers = await self._workers_connections()
         sessions = member.tree.sessions
         if only is not None:
             ids = [self._session(only).id]
@@ -68,17 +71,27 @@ class Sessions(JsonRoutes):
         page: list[Answer] = []
         size_bytes = 0
         for session_id in ids[:limit]:
-            page.append(self._shown(sessions[session_id], viewer, LISTED_PATHS if only is None else SINGLE_PATHS))
+            paths_most = LISTED_PATHS if only is None else SINGLE_PATHS
+            page.append(self._shown(sessions[session_id], at_workers.get(session_id), viewer, paths_most))
             size_bytes += sum(map(len, page[-1]["ephemerals"]))
             if size_bytes >= PAGE_BYTES:
                 break
         number = None if member.config.is_proxy else member.config.member
         return {"member": number, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
 
-    def _shown(self, session: Session, viewer: Viewer, paths_most: int) -> Answer:
+    def _workers_connections(self) -> Deferred[dict[int, ConnectionView]]:
+        """By their sessions."""
+        if not self._member.config.client.workers:
+            return succeed({})
+        words = self._member.words
+        found: Deferred[dict[int, ConnectionView]] = Deferred()
+        words.refresh(b"cons", lambda: found.callback({each.session_id: each for each in words.server.connections()}))
+        return found
+
+    def _shown(self, session: Session, at_worker: ConnectionView | None, viewer: Viewer, paths_most: int) -> Answer:
         """A path is shown to whoever could find it by listing from the root."""
         live, tree = self._member.sessions.get(session.id), self._member.tree
-        connection = live.connection if live else None
+        connection = (live.connection if live else None) or at_worker
         address = None
         if connection is not None:
             address = f"[{connection.host}]" if ":" in connection.host else connection.host

@@ -34,8 +34,8 @@ def cluster_view(member: FrontEnd, viewer: Viewer) -> Fields:
         "keyspace_bytes": tree.keyspace_bytes,
         "keyspace_limit_bytes": None if tree.keyspace_limit_bytes == NO_LIMIT else tree.keyspace_limit_bytes,
         "sessions": len(member.sessions),
-        "connections": len(member.admission),
-        "watches": member.watches.data_count + member.watches.children_count,
+        "connections": len(server.connections()),
+        "watches": server.watches.data_count + server.watches.children_count,
         "bounds_s": BOUNDS_S[:-1],
         "histograms": {name: histogram.counts for name, histogram in server.histograms().items()},
     }

@@ -16,6 +16,7 @@ from twisted.internet.tcp import Port
 
 from znoded.net.listen import Listener, is_plain_socket
 from znoded.net.mailbox import SOCKETS_MOST
+from znoded.net.open_files import room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.time_share import TimeShare
 from znoded.server.listeners import Ports
@@ -37,6 +38,7 @@ class Dispatcher(Ports):
         self._paused: list[Port] = []
         self._backlogged: dict[str, TimeShare] = {}
         self._watched: set[Child] = set()
+        self._descriptors_most = room_for_connections()
         #: As `Child.load`. If it were more current than those, the parent would get all short-lived connections.
         self.own_load = 0
 
@@ -69,7 +71,7 @@ class Dispatcher(Ports):
                 return
 
     def _accept_batch(self, label: str, port: Port, accept_here: Callable[[], None]) -> bool:
-        """Returns whether more may wait."""
+        """Returns whether more may wait and there are descriptors for them: refused ones are closed only later."""
         if not self._takers():
             accept_here()
             return False
@@ -82,8 +84,9 @@ class Dispatcher(Ports):
             except OSError:
                 accept_here()  # which knows what to do when descriptors or memory run out
                 break
+        may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._descriptors_most
         self.place(label, clients)
-        return len(clients) == SOCKETS_MOST
+        return may_go_on
 
     def place(self, label: str, clients: Sequence[socket.socket]) -> None:
         """Find a process for each of these connections."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -36,6 +37,8 @@ STABLE_S = 60.0
 #: How long the parent's start waits for the workers' interpreters, and its stop for their end.
 LAUNCH_S = 10.0
 STOP_S = 5.0
+#: How long clients may wait for the first workers.
+HOLD_S_MOST = 2.0
 STARTING = "the workers are starting"
 
 log = Logger()
@@ -69,7 +72,7 @@ class Pool:
         self._is_stopping = False
         self._spawn_count = 0
         self._settings = self._current_settings()
-        self._held_until_s: float | None = None
+        self._awaited_since_s: float | None = None
         self.ports = Dispatcher(reactor, self._takers, self._may_accept)
         self._servers = [WholeServer(each.words.server, self._figures) for each in front_ends]
         self._surveys = [Surveys(reactor, cell, each, self._responsive) for cell, each in enumerate(self._servers)]
@@ -220,16 +223,20 @@ class Pool:
 
     @property
     def _awaits_workers(self) -> bool:
-        return any(slot.is_new for slot in self._slots) and self._shares
+        return self._awaited_s() < HUNG_WHILE_STARTING_S
+
+    def _awaited_s(self) -> float:
+        """How long the parent could have shared its clients, and has workers that never served. Infinite if none."""
+        if not (any(slot.is_new for slot in self._slots) and self._shares):
+            return math.inf
+        now_s: float = self._reactor.seconds()
+        if self._awaited_since_s is None:
+            self._awaited_since_s = now_s
+        return now_s - self._awaited_since_s
 
     def _may_accept(self) -> bool:
         """After a restart all clients come back at once, and would stay with the parent. They can wait a little."""
-        if not self._awaits_workers:
-            return True
-        now_s: float = self._reactor.seconds()
-        if self._held_until_s is None:
-            self._held_until_s = now_s + min(self._front_ends[0].config.session_timeout_min_ms / 2000, 2.0)
-        return now_s >= self._held_until_s
+        return self._awaited_s() >= min(self._front_ends[0].config.session_timeout_min_ms / 2000, HOLD_S_MOST)
 
     # ---- what operators are told
 

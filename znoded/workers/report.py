@@ -83,6 +83,7 @@ class Report(NamedTuple):
 
     connection_count: int
     data_watch_count: int
+    child_watch_count: int
     stats: RequestStats
     figures: list[Summand]
     lists: Lists | None = None
@@ -94,7 +95,8 @@ def report_of(front_end: FrontEnd, figures: Figures, words: Collection[bytes] = 
     add_stats(stats, front_end.stats)
     summands = list(_summands((*figures.client_figures(), *tenant_figures(front_end))))
     lists = _lists(front_end, figures, words) if words else None
-    return Report(len(front_end.admission), front_end.watches.data_count, stats, summands, lists)
+    watches = front_end.watches
+    return Report(len(front_end.admission), watches.data_count, watches.children_count, stats, summands, lists)
 
 
 def add_stats(total: RequestStats, part: RequestStats) -> None:

@@ -124,9 +124,10 @@ class _AllConnections(Collection[ConnectionView]):
 class _AllWatches:
     """What the words and commands ask of `Watches`."""
 
-    def __init__(self, own: Watches[Any], reports: Iterable[Report], lists: list[Lists]) -> None:
+    def __init__(self, own: Watches[Any], reports: Collection[Report], lists: list[Lists]) -> None:
         self._own, self._lists = own, lists
         self.data_count = own.data_count + sum(report.data_watch_count for report in reports)
+        self.children_count = own.children_count + sum(report.child_watch_count for report in reports)
 
     @property
     def data_path_count(self) -> int:
