@@ -30,6 +30,7 @@ LAYERS = [
     {"status"},
     {"server"},
     {"api", "admin", "backup", "proxy", "migrate"},
+    {"cells"},
     {"workers"},
     {"daemon"},
     {"cli", "service", "proxy_service"},

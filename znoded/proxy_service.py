@@ -20,6 +20,7 @@ from znoded.api.metrics import api_figures
 from znoded.api.page_routes import PageRoutes
 from znoded.config import Config
 from znoded.config.proxy_file import load_proxy
+from znoded.daemon.cells_service import CellsService
 from znoded.daemon.options import FrontEndOptions
 from znoded.daemon.service import FrontEndService, process_service
 from znoded.net.supervisor import Supervisor
@@ -52,7 +53,8 @@ class Options(FrontEndOptions):
 
 def makeService(options: Options) -> MultiService:
     """The service that runs one proxy and its admin listener."""
-    return process_service(options, partial(ProxyService, options.config, own_keys=options.own_keys))
+    service = CellsService if options.config.proxy.cells else ProxyService
+    return process_service(options, partial(service, options.config, own_keys=options.own_keys))
 
 
 class ProxyService(FrontEndService):

@@ -80,7 +80,8 @@ class Options(FrontEndOptions):
         else:
             self.config = parse({}, overrides)
         if self.config.is_proxy:
-            sys.exit("proxy.upstream is set, so this is the configuration of a proxy: run twistd znoded-proxy")
+            key = "proxy.cells" if self.config.proxy.cells else "proxy.upstream"
+            sys.exit(f"{key} is set, so this is the configuration of a proxy: run twistd znoded-proxy")
         self.notes += data_warnings(self.config)
 
 

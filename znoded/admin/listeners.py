@@ -26,6 +26,16 @@ from znoded.status.stalls import StallMonitor
 log = Logger()
 
 
+def server_sources(server: ServerView) -> tuple[FigureSource, ...]:
+    """The figures of one member or proxy, without those of its process."""
+    return partial(member_figures, server), CertificateExpiry(server.config).figures
+
+
+def zookeeper_metrics(server: ServerView, reactor: Any) -> Collector:
+    """Its figures under ZooKeeper's names; none while it does not serve."""
+    return ZooKeeperCollector(lambda: server.figures() if server.serving else (), reactor.seconds)
+
+
 class OperatorListeners:
     """Opens those that are configured. `sources` add their figures to the member's in the metrics of both."""
 
@@ -35,10 +45,14 @@ class OperatorListeners:
         self._stalls = StallMonitor(reactor)
         self._sites: list[AdminSite] = []
         self._listeners: list[Listener] = []
-        certificates = CertificateExpiry(server.config)
-        self.metrics: Collector = FigureCollector(
-            partial(member_figures, server), self._stalls.figures, certificates.figures, self._figures, *sources
-        )
+        self.metrics = self._own_metrics(self._stalls.figures, self._figures, *sources)
+
+    def _own_metrics(self, *sources: FigureSource) -> Collector:
+        """Under znoded's names. `sources` have the figures of the process."""
+        return FigureCollector(*server_sources(self._server), *sources)
+
+    def _zookeeper_metrics(self) -> Collector:
+        return zookeeper_metrics(self._server, self._reactor)
 
     async def open(self, admin_pages: Resource, login: Login | None = None) -> None:
         """Listen. Raises CannotListenError."""
@@ -55,7 +69,7 @@ class OperatorListeners:
                 log.warn("running without the admin listener (admin.serverPort chooses its port): {error}", error=error)
         if config.metrics.listen:
             root = Pages()  # type: ignore[no-untyped-call]
-            root.putChild(b"metrics", Metrics(ZooKeeperCollector(self._member, self._reactor.seconds), self.metrics))
+            root.putChild(b"metrics", Metrics(self._zookeeper_metrics(), self.metrics))
             site = AdminSite(root, self._reactor, "metrics", METRICS_CONNECTIONS)
             await self._listen(config.metrics.listen, config.metrics.tls, site)
 
@@ -73,10 +87,6 @@ class OperatorListeners:
     async def _listen(self, endpoint: str, tls: TlsTable | None, site: AdminSite) -> None:
         self._listeners.append(await site.open(endpoint, tls))
         self._sites.append(site)
-
-    def _member(self) -> Iterator[Figure]:
-        if self._server.serving:
-            yield from self._server.figures()
 
     def _figures(self) -> Iterator[Figure]:
         for site in self._sites:

@@ -39,7 +39,7 @@ class Refused(Resource):
     def render(self, request: Any) -> bytes:
         """The Basic challenge makes a browser ask for a password, which the page's own dialog must not cause."""
         challenges = [b"Negotiate"] if "kerberos" in self._schemes else []
-        is_page_dialog = request.path.startswith(b"/ui/api/") and request.requestHeaders.hasHeader(b"authorization")
+        is_page_dialog = b"/ui/api/" in request.path and request.requestHeaders.hasHeader(b"authorization")
         if {"digest", "sasl", "token"}.intersection(self._schemes) and not is_page_dialog:
             challenges.append(b'Basic realm="znoded", charset="UTF-8"')
         request.setResponseCode(HTTPStatus.UNAUTHORIZED)

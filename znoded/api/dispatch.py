@@ -40,6 +40,7 @@ SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"
 BY_QUERY = "_by_query"
 #: The operations that wait for as long as their client says.
 WAITS = ("lock_acquire", "election_campaign")
+STREAMS = ("watch", "election_observe")
 
 
 class Api(Resource):
@@ -55,14 +56,16 @@ class Api(Resource):
         self._locks = site.locks
         operations, lock_operations = Operations(self._backend), LockOperations(self._backend, self._locks)
         by_id = {"openapi": self._openapi, "watch": self._watch, "election_observe": self._observe}
-        self._routes: dict[str, dict[str, tuple[Schema, Any]]] = {}
+        self._routes: dict[str, dict[str, Schema]] = {}
+        self._acts: dict[str, Any] = {}
         for path, methods in DOCUMENT["paths"].items():
             for method, described in methods.items():
                 name = described["operationId"].removesuffix(BY_QUERY)
                 act = by_id.get(name) or getattr(operations, name, None) or getattr(lock_operations, name, None)
                 if act is None:
                     raise LookupError(f"no handler for the OpenAPI operation {name}")
-                self._routes.setdefault(path, {})[method.upper()] = (described, act)
+                self._routes.setdefault(path, {})[method.upper()] = described
+                self._acts[name] = act
 
     def render(self, request: Any) -> Any:
         """Answer any request, whatever its method."""
@@ -72,26 +75,27 @@ class Api(Resource):
             hosts = hosts_of(request, bool(config.api.hosts))
             if not is_known(hosts, config.api.hosts, request.getHost()):
                 raise errors.wrong_host()
-            described, act = self._route(request)
+            described = self._route(request)
             operation = described["operationId"].removesuffix(BY_QUERY)
-            if act == self._openapi:
+            if operation == "openapi":
                 self._count(operation, SUCCESS)
                 return self._openapi(request)
-            identities = self._identities(request)
+            identities = self.identities(request)
             asked = asked_of(request, described)
         except errors.ApiError as error:
             self._count(operation, error.code)
             return _reply_error(request, error)
-        answering: Deferred[str] = Deferred.fromCoroutine(self._answer(request, operation, act, asked, identities))
+        answering: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, asked, identities))
         self._site.answering[answering] = None
-        answering.addCallback(self._answered, answering, operation)
+        answering.addCallback(lambda _none: self._site.answering.pop(answering))
         if operation in WAITS:
             request.interrupt = answering.cancel
         if not request.finished:
             request.notifyFinish().addErrback(lambda _lost: answering.cancel())
         return NOT_DONE_YET
 
-    def _identities(self, request: Any) -> Identities:
+    def identities(self, request: Any) -> Identities:
+        """Who sent a request. Raises auth_failed."""
         member, host = self._backend.member, request.channel.host
         certified = certificate_identities(request.transport, member.config.auth) if member.config.api.tls else ()
         try:
@@ -102,14 +106,10 @@ class Api(Resource):
             member.complaints.add(host, port, f"API request refused: {error.body['message']}")
             raise
 
-    def _answered(self, result: str, answering: Deferred[Any], operation: str) -> None:
-        del self._site.answering[answering]
-        self._count(operation, result)
-
     def _count(self, operation: str, result: str) -> None:
         self._site.requests[operation, result] += 1
 
-    def _route(self, request: Any) -> tuple[Schema, Any]:
+    def _route(self, request: Any) -> Schema:
         path = request.path.decode(errors="replace")
         methods = self._routes.get(path)
         if methods is None:
@@ -125,12 +125,13 @@ class Api(Resource):
         """The document, whoever asks for it."""
         return _reply(request, DOCUMENT_BYTES)
 
-    async def _answer(self, request: Any, operation: str, act: Any, asked: Fields, identities: Identities) -> str:
-        """Carry it out and answer: what came of it. It is cancelled when its client is gone, or the member stops."""
+    async def answer(self, request: Any, operation: str, asked: Fields, identities: Identities) -> None:
+        """Carry it out and answer. It is cancelled when its client is gone, or the member stops."""
+        act = self._acts[operation]
         try:
             if self._backend.tree.tenants is not None:
                 charge(self._backend, operation, asked, identities)
-            if act in (self._watch, self._observe):
+            if operation in STREAMS:
                 await act(request, asked, identities)
             else:
                 answer = await act(asked, identities)
@@ -139,7 +140,8 @@ class Api(Resource):
                 if asked.get("with_text"):
                     answer = with_text(answer)
                 _finish(request, _reply(request, json.dumps(answer).encode() + b"\n"))
-            return SUCCESS
+            self._count(operation, SUCCESS)
+            return
         except errors.ApiError as refusal:
             error = explained(self._backend, refusal)
         except CancelledError:
@@ -147,15 +149,19 @@ class Api(Resource):
         except Exception:
             log.failure("internal error in an API request")
             error = errors.internal()
+        self.refuse(request, operation, asked, error)
+
+    def refuse(self, request: Any, operation: str, asked: Fields, error: errors.ApiError) -> None:
+        """Answer with an error."""
+        self._count(operation, CLIENT_GONE if request.is_gone else error.code)
         if request.is_gone:
-            return CLIENT_GONE
-        if act in (self._watch, self._observe) and _is_browser_to_retry(request, asked, error):
+            return
+        if operation in STREAMS and _is_browser_to_retry(request, asked, error):
             form = form_of(request, asked)._replace(is_chunked=False)
             _set_stream_headers(request, form)
             _finish(request, line(form, "error", {"error": error.body}))
         else:
             _finish(request, _reply_error(request, error))
-        return error.code
 
     # ---- streams
 

@@ -120,6 +120,24 @@ def tenant_moved(key: str) -> ApiError:
     return ApiError("tenant_moved", 410, "the tenant was moved to another cluster", action, key=key)
 
 
+def cross_cell(places: str, key: str) -> ApiError:
+    """At a proxy with several cells, a request needs more than one of them."""
+    action = 'Send one request for each tenant. Create a session with "tenant" to have it in that tenant\'s cell.'
+    return ApiError("cross_cell", 400, f"the request spans cells: {places}", action, key=key)
+
+
+def placement_unknown(why: str) -> ApiError:
+    """A proxy with several cells cannot tell which of them a request is for. Nothing was done."""
+    return ApiError(
+        "placement_unknown", 503, why, "Retry, or use another proxy. /cells on its admin listener says more."
+    )
+
+
+def cell_unreachable(cell: str) -> ApiError:
+    """A proxy with several cells has no copy of this one's tree."""
+    return ApiError("not_leader", 503, f"this proxy cannot reach cell {cell}", "Retry, or use another proxy.")
+
+
 def refused_value(why: str, key: str, op: int) -> ApiError:
     """A tenant's policy refuses the value, or the value is no valid policy."""
     return ApiError("bad_request", 400, why, "Correct the value.", field=key, op=op)

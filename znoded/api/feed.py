@@ -117,6 +117,15 @@ class Feed:
             if not self._by_path[group.path]:
                 del self._by_path[group.path]
 
+    def paths(self) -> list[bytes]:
+        """The keys, prefixes and elections that streams follow."""
+        return list(self._by_path)
+
+    def end_streams(self, path: bytes, error: errors.ApiError) -> None:
+        """End those that follow this path."""
+        for stream in [stream for group in self._by_path.get(path, ()) for stream in group.streams]:
+            stream.end(error)
+
     def write_later(self, stream: Stream) -> None:
         """Give a stream its turn."""
         if not stream.is_ready:

@@ -10,7 +10,8 @@ from znoded.api.backend import Backend
 from znoded.jute.primitives import LONG
 from znoded.net.wall_clock import wall_ms
 from znoded.tree.proposals import close_unconnected
-from znoded.tree.sessions import Session
+from znoded.tree.sessions import Session, password_if_not_over, session_password
+from znoded.tree.tree import Tree
 
 
 class Sessions:
@@ -66,6 +67,24 @@ class Sessions:
 def secret_of(session: Session) -> str:
     """The secret that opens a session: its id and its password, which nobody can guess."""
     return base64.urlsafe_b64encode(LONG.pack(session.id) + session.password).decode()
+
+
+def is_open(tree: Tree, secret: str) -> bool:
+    """Whether a secret opens a session of this tree."""
+    session_id, password = _parse_secret(secret)
+    return session_id in tree.sessions and hmac.compare_digest(tree.sessions[session_id].password, password)
+
+
+def is_issued(tree: Tree, secret: str) -> bool:
+    """Whether a secret is from this tree's cell, even if its session has ended or has not arrived here yet."""
+    session_id, password = _parse_secret(secret)
+    return hmac.compare_digest(session_password(tree.cell_secret, session_id), password)
+
+
+def has_ended(tree: Tree, secret: str) -> bool:
+    """Whether the session of a secret from this tree's cell is known to be over."""
+    session_id, _ = _parse_secret(secret)
+    return session_id in tree.moves.ending or password_if_not_over(tree, session_id) is None
 
 
 def _parse_secret(secret: str) -> tuple[int, bytes]:

@@ -33,9 +33,10 @@ class ApiSite(LimitedSite):
     protocol = ApiChannel  # type: ignore[assignment]
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
-    def __init__(self, member: FrontEnd, reactor: Any) -> None:
+    def __init__(self, member: FrontEnd, reactor: Any, unread: Unread | None = None) -> None:
+        """`unread` is that of the site that has the connections, if this one has none of its own."""
         self.backend = Backend(member, reactor)
-        self.unread = Unread(reactor, member.limits.api_unread_bytes, self._were_cut)
+        self.unread = unread or Unread(reactor, member.limits.api_unread_bytes, self._were_cut)
         self.feed = Feed(self.backend, self.unread)
         self._member = member
         self.value_limit_bytes = self.backend.value_limit_bytes
@@ -45,7 +46,8 @@ class ApiSite(LimitedSite):
         self.requests: Counter[tuple[str, str]] = Counter()
         self.answering: dict[Deferred[Any], None] = {}
         self.locks = Locks(self.backend)
-        super().__init__(Api(self), ApiRequest, reactor, BODY_FACTOR * member.limits.frame_bytes)
+        self.api = Api(self)
+        super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * member.limits.frame_bytes)
 
     def _were_cut(self, count: int) -> None:
         self._member.limit_hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)

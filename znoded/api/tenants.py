@@ -18,7 +18,7 @@ from znoded.tree.moves.state import Phase
 
 #: Tenants in one answer to the page.
 TENANTS_SHOWN = 200
-_PATH_FIELDS = ("key", "prefix", "lock", "election")
+PATH_FIELDS = ("key", "prefix", "lock", "election")
 _WRITES = frozenset(("txn", "delete", "lock_acquire", "election_campaign", "lock_release"))
 
 
@@ -28,7 +28,7 @@ def charge(backend: Backend, operation: str, asked: Fields, identities: Identiti
     A transaction counts as its longer branch, and at least once for each tenant. A lock can always be released.
     """
     tenancy = backend.member.tenancy
-    paths = Counter(asked[field].encode() for field in _PATH_FIELDS if field in asked)
+    paths = Counter(asked[field].encode() for field in PATH_FIELDS if field in asked)
     branches = [Counter(op["key"].encode() for op in asked.get(field, ())) for field in ("then", "else", "compare")]
     costs = tenancy.costs(WRITE if operation in _WRITES else READ, paths, identities)
     for branch in branches:

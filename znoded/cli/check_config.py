@@ -10,9 +10,11 @@ from znoded.access.tls import settings_of
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
+from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
 from znoded.config.loading import read_toml
 from znoded.config.proxy_file import parse_proxy
+from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
@@ -34,7 +36,7 @@ def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple
         overrides["proxy.upstream"] = " ".join(upstream).replace(",", " ").split()
     try:
         config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else _load_toml(file, overrides)
-        for table in config.tls_tables.values():
+        for table in filter(None, (*config.tls_tables.values(), *(cell.tls for cell in config.proxy.cells.values()))):
             make_context(settings_of(table))
         if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
@@ -73,8 +75,31 @@ def _summary(config: Config) -> Iterator[str]:
 
 
 def _proxy_summary(config: Config) -> Iterator[str]:
-    yield f"Proxy that follows {', '.join(config.proxy.upstream)}"
+    if config.proxy.cells:
+        yield from _cells_summary(config)
+    else:
+        yield f"Proxy that follows {', '.join(config.proxy.upstream)}"
     yield "Unless this file sets them, session timeouts, required logins and the check of ACLs are the cluster's"
+
+
+def _cells_summary(config: Config) -> Iterator[str]:
+    yield "Proxy that follows these cells"
+    width = max(map(len, config.proxy.cells))
+    for name in config.proxy.cells:
+        own = cell_config(config, name)
+        has_secret = own.proxy.secret_file or own.cell.secret_file or own.cell.secret
+        protection = f"{'TLS' if own.cell.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
+        yield f"  {name:<{width}}  {', '.join(own.proxy.upstream)}; {protection}"
+    yield "Routes; the first that matches counts"
+    rows = [*map(_route_row, config.proxy.routes), ("any other connection", f"cell {default_cell(config)}")]
+    width = max(len(conditions) for conditions, _ in rows)
+    yield from (f"  {conditions:<{width}}  -> {target}" for conditions, target in rows)
+
+
+def _route_row(route: RouteConfig) -> tuple[str, str]:
+    given = {"port": route.port, "server name": route.server_name, "certificate": route.certificate}
+    conditions = " and ".join(f"{kind} {value}" for kind, value in given.items() if value)
+    return conditions, f"cell {route.cell}" if route.cell else f"the cell of tenant {route.tenant or ANY_TENANT}"
 
 
 def _member_summary(config: Config) -> Iterator[str]:
@@ -105,6 +130,8 @@ def _where(endpoint: str) -> str:
 
 def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
     """Whom the listener of a key serves, and what protects it."""
+    if key.startswith("proxy.cells."):
+        config = cell_config(config, key.split(".")[2])
     name, is_tls_port = key.partition(".")[0], key.startswith("client.tls")
     table = config.tls_tables.get("cell" if name == "proxy" else name)
     if name == "client" and not is_tls_port and table and not table.port_unification:

@@ -151,10 +151,13 @@ class Client:
 
     # ---- sessions, locks, elections
 
-    async def session(self, timeout_ms: int = 10_000) -> Session:
-        """A session that is kept alive until it is closed, or cannot be kept alive any more."""
+    async def session(self, timeout_ms: int = 10_000, *, tenant: str | None = None) -> Session:
+        """A session that is kept alive until it is closed, or cannot be kept alive any more.
+
+        Through a proxy with several cells, it is opened in the cell of `tenant`.
+        """
         asked_s = self.io.now_s()
-        answer = await self.call("session/create", {"timeout_ms": timeout_ms})
+        answer = await self.call("session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})})
         if self.io.now_s() - asked_s > answer["timeout_ms"] / 1000 / KEEP_ALIVES:
             # Nobody knows how old it is: several members may have been asked.
             asked_s = self.io.now_s()

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 #: Another member may do what this one could not, and nothing was done.
-TRY_ELSEWHERE = frozenset(("not_leader", "stopping", "busy"))
+TRY_ELSEWHERE = frozenset(("not_leader", "stopping", "busy", "placement_unknown"))
 
 
 class ApiError(Exception):

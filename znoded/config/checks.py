@@ -8,6 +8,7 @@ from znoded.config import values
 from znoded.config.addresses import is_wildcard, listener_key
 from znoded.config.old_ensemble import migration_problems
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config
+from znoded.config.several_cells import cell_problems
 from znoded.config.values import Problem, shown, wrong
 
 
@@ -22,6 +23,7 @@ def contradictions(config: Config) -> Iterator[Problem]:
     yield from _contradictions_in_the_cell(config)
     yield from _contradictions_of_protections(config)
     yield from migration_problems(config)
+    yield from cell_problems(config)
 
 
 def _contradictions_of_protections(config: Config) -> Iterator[Problem]:
@@ -80,6 +82,7 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
     for name in ("admin", "metrics", "api", "proxy"):
         if endpoint := getattr(config, name).listen:
             yield f"{name}.listen", endpoint
+    yield from ((f"proxy.cells.{name}.listen", cell.listen) for name, cell in config.proxy.cells.items() if cell.listen)
 
 
 def _contradictions_in_the_cell(config: Config) -> Iterator[Problem]:

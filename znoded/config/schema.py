@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from znoded.config import values
 from znoded.config.addresses import endpoint_at, is_ip_address
+from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
 from znoded.config.fields import key, section, section_reader
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
@@ -245,6 +246,10 @@ class ProxyConfig:
     #: Where peers are pinned, the certificate of a proxy names one of these, or the host of a member.
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["proxy.example.org"]'), ())
     backlog_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
+    #: In place of `upstream`: several cells by name, and which of them a connection goes to.
+    cells: Mapping[str, FollowedCell] = field(default_factory=dict, metadata={"read": read_cells})
+    default_cell: str | None = key(values.text, None)
+    routes: tuple[RouteConfig, ...] = key(read_routes, ())
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,7 +302,7 @@ class Config:
     @property
     def is_proxy(self) -> bool:
         """Whether this is the configuration of a proxy."""
-        return bool(self.proxy.upstream)
+        return bool(self.proxy.upstream or self.proxy.cells)
 
     @property
     def session_timeout_min_ms(self) -> int:

@@ -21,6 +21,7 @@ from znoded.net.listen import Listener
 from znoded.net.process import ProcessService
 from znoded.net.reactor import set_up_reactor
 from znoded.net.supervisor import Supervisor
+from znoded.server.drain import Drainable
 from znoded.server.feed.listener import listen_for_proxies
 from znoded.server.front_end import FrontEnd
 from znoded.workers.pool import Pool
@@ -124,13 +125,16 @@ class FrontEndService(Service):
         try:
             if drain_s and self._closing is None:
                 await self._close_ports()
-                draining = self._front_end.drain(self._api.open_channels if self._api else ())
+                draining = self._drain(list(self._api.open_channels) if self._api else [])
                 if self._pool and self._front_end.is_draining:
                     draining = gatherResults([draining, self._pool.drain()]).addCallback(lambda _both: None)
                 await until_next_signal(self._reactor, draining)
             await (self._closing or self._close())
         finally:
             stopped()
+
+    def _drain(self, api_connections: list[Drainable]) -> Deferred[None]:
+        return self._front_end.drain(api_connections)
 
     async def _close_ports(self) -> None:
         ports, self._api_port, self._proxy_port = (self._api_port, self._proxy_port), None, None

@@ -48,10 +48,11 @@ class GarbageCollection:
         gc.disable()
 
     def freeze(self) -> None:
-        """Set everything that is there now apart for good, and begin to collect from the timer."""
+        """Set everything that is there now apart for good, and collect from the timer. It may be repeated."""
         gc.freeze()
         self._due_s = [self._clock.seconds() + interval_s for interval_s in GENERATION_INTERVALS_S]
-        self._loop.start(CHECK_INTERVAL_S, now=False)
+        if not self._loop.running:
+            self._loop.start(CHECK_INTERVAL_S, now=False)
 
     def stop(self) -> None:
         """Give the collector back to Python."""

@@ -48,5 +48,22 @@ class ProxyFigures(Figures):
                 "lag_ms": upstream.lag_ms,
                 "changes": upstream.changes,
                 "fault": proxy.fault,
+                **({"cell": proxy.cell_name, "cells": self.cells()} if proxy.cells else {}),
             }
         }
+
+    def cells(self) -> list[dict[str, object]]:
+        """The state of each cell of a process that has several."""
+        return [
+            {
+                "name": name,
+                "cluster": proxy.upstream.cluster_id,
+                "fault": proxy.fault,
+                "upstream": proxy.upstream.address,
+                "lag_ms": proxy.upstream.lag_ms,
+                "tenants": len(proxy.tree.tenants.by_name) if proxy.tree.tenants else 0,
+                "znodes": len(proxy.tree.nodes),
+                "connections": len(proxy.admission),
+            }
+            for name, proxy in self._proxy.cells.items()
+        ]

@@ -16,6 +16,7 @@ from znoded.proxy.figures import ProxyFigures
 from znoded.proxy.link import Route, route_of
 from znoded.proxy.upstream import Upstream
 from znoded.server.auditor import Auditor
+from znoded.server.connection import NEW
 from znoded.server.feed.wire import ProxyStatus
 from znoded.server.front_end import DRAINING, FrontEnd
 from znoded.server.leader_monitor import LEADERLESS_TIMEOUT_SHARE
@@ -49,6 +50,29 @@ class Proxy(FrontEnd):
         self._readiness = Readiness(reactor, self.upstream.confirm_reads, self._missing)
         #: Called when the client ports are open, which may be long before there is an upstream.
         self.on_listening: Callable[[], None] = lambda: None
+        #: Where the process has several cells: the name of this one, and the proxies of all.
+        self.cell_name = ""
+        self.cells: Mapping[str, Proxy] = {}
+        self._failure = ""
+
+    def share_process(self, cell_name: str, cells: Mapping[str, Proxy], host: Proxy) -> None:
+        """Before the start: be one of `cells`, which all use the ports and connection limits of `host`."""
+        self.cell_name, self.cells = cell_name, cells
+        if host is not self:
+            self.has_own_ports = False
+            self.poller.stop()
+            self.listeners = host.listeners
+            self.admission.share_limits(host.admission)
+
+    def _fatal(self, error: BaseException) -> None:
+        """The copy cannot be trusted. With several cells the process goes on, for the clients of the others."""
+        if not self.cells:
+            super()._fatal(error)
+            return
+        self.serving = False
+        self._failure = f"{str(error) or repr(error)}; restart the proxy to serve this cell again"
+        log.error("the copy of cell {cell} has failed: {failure}", cell=self.cell_name, failure=self._failure)
+        self.abort_clients(lambda connection: connection.state is not NEW)
 
     def _open(self) -> Deferred[None]:
         return super()._open().addCallback(lambda _none: self.on_listening())
@@ -85,8 +109,8 @@ class Proxy(FrontEnd):
         return self._readiness.look()
 
     def _missing(self) -> str:
-        if self.upstream.fault:
-            return self.upstream.fault
+        if self._failure or self.upstream.fault:
+            return self._failure or self.upstream.fault
         if not self.serving:
             return "the proxy is starting or stopping"
         if self.lacks_link:

@@ -5,12 +5,22 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from znoded.config import Limits
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
+
+
+@dataclass(slots=True)
+class _Occupancy:
+    """The connections that limits count, and the most that there may be; 0 is no limit."""
+
+    most: int
+    count: int = 0
+    by_host: dict[str, int] = field(default_factory=dict)
 
 
 class Admission:
@@ -22,13 +32,11 @@ class Admission:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._connections_most = limits.connections
+        self._occupancy = _Occupancy(limits.connections)
         self._connections: dict[ClientConnection, None] = {}
         #: All of them without the copy that iterating makes, for a loop that closes none.
         self.connections = self._connections.keys()
         self._lobby: dict[ClientConnection, None] = {}  # oldest first
-        self._count_of: dict[str, int] = {}
-        self._own_count = 0
         #: Refused connections, by the key of the limit.
         self.rejected_by: Counter[str] = Counter()
         self.overstayed_count = 0
@@ -50,11 +58,15 @@ class Admission:
     @property
     def room(self) -> int:
         """How many more connections may be let in."""
-        return (self._connections_most or sys.maxsize) - len(self._connections) + self._own_count
+        return (self._occupancy.most or sys.maxsize) - self._occupancy.count
 
     def cap(self, connections: int) -> None:
         """Let no more than so many connections in, whatever the limits say."""
-        self._connections_most = min(self._connections_most or connections, connections)
+        self._occupancy.most = min(self._occupancy.most or connections, connections)
+
+    def share_limits(self, other: Admission) -> None:
+        """Before the first connection: count against the same limits as `other`."""
+        self._occupancy = other._occupancy
 
     def enter(
         self, connection: ClientConnection, displace: Callable[[], ClientConnection | None] = lambda: None
@@ -64,27 +76,28 @@ class Admission:
         When there is no room, `displace()` may close another connection and return it.
         """
         if connection.is_own:
-            self._own_count += 1
             self._connections[connection] = None
             return None
         refusal = self._refusal(connection, displace)
         if refusal is not None:
             return refusal
-        self._count_of[connection.host] = self._count_of.get(connection.host, 0) + 1
+        occupancy = self._occupancy
+        occupancy.count += 1
+        occupancy.by_host[connection.host] = occupancy.by_host.get(connection.host, 0) + 1
         self._connections[connection] = None
         self._lobby[connection] = None
         return None
 
     def _refusal(self, connection: ClientConnection, displace: Callable[[], ClientConnection | None]) -> str | None:
         limits = self._limits
-        count = self._count_of.get(connection.host, 0)
+        count = self._occupancy.by_host.get(connection.host, 0)
         if limits.connections_per_address and count >= limits.connections_per_address:
             self.rejected_by["connections_per_address"] += 1
             return f"its address already has {count} open connections (limits.connections_per_address)"
         if self.room <= 0:
             self.rejected_by["connections"] += 1
             if (displaced := displace()) is None:
-                return f"{len(self._connections) - self._own_count} connections are already open (limits.connections)"
+                return f"{self._occupancy.count} connections are already open (limits.connections)"
             self.leave(displaced)
         return None
 
@@ -105,12 +118,12 @@ class Admission:
             return
         del self._connections[connection]
         if connection.is_own:
-            self._own_count -= 1
             return
         self._lobby.pop(connection, None)
-        count = self._count_of.pop(connection.host) - 1
+        self._occupancy.count -= 1
+        count = self._occupancy.by_host.pop(connection.host) - 1
         if count:
-            self._count_of[connection.host] = count
+            self._occupancy.by_host[connection.host] = count
 
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
         """The connections that have been in the lobby for longer than the limit."""

@@ -149,7 +149,7 @@ class ClientConnection(Protocol):
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "member", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
-        "writes_answered", "is_logged_in", "_is_draining",
+        "writes_answered", "is_logged_in", "_is_draining", "tenant",
     )  # fmt: skip
     #: Whether it is the member's own, and no limit of those who connect counts for it.
     is_own = False
@@ -166,6 +166,8 @@ class ClientConnection(Protocol):
         self.identities_record = b""
         #: Whether it has the identity that `auth.require` demands, if any.
         self.is_logged_in = self.is_own or not member.config.auth.require
+        #: At a proxy with several cells, the tenant that it was routed by.
+        self.tenant = b""
         self.read_only_byte = False
         #: Reads are answered with what is known here, without asking if that is the newest.
         self.is_serializable = member.config.client.reads == "serializable"
@@ -221,6 +223,17 @@ class ClientConnection(Protocol):
     def handshakeCompleted(self) -> None:
         """TLS is up: a certificate the client showed and the context accepted names it."""
         self.add_identities(certificate_identities(self.transport, self.member.config.auth))
+
+    def move_to(self, member: Host) -> None:
+        """Before its first request: go to another front end of the process, and have that one's settings."""
+        self.member.admission.leave(self)
+        self.member = member
+        auth = member.config.auth
+        self.identities, self.is_logged_in = (), not auth.require
+        self.is_serializable = member.config.client.reads == "serializable"
+        self.add_identities(initial_identities(self.host, auth))
+        self.add_identities(certificate_identities(self.transport, auth))
+        member.connection_made(self)
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
         self.state = ENDED

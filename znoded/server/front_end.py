@@ -56,8 +56,11 @@ class FrontEnd(MemberState):
         self.migration = MigrationListener(self, reactor, self.handshake, self.track_sessions)
         self.delivery = Delivery(self, self.pipeline, self.handshake, self.migration)
         self.moderation = Moderation(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
-        self.poller = SocketPoller(reactor, self.moderation.serve if config.batch_delays else self.pipeline.serve)
+        self.serve_received = self.moderation.serve if config.batch_delays else self.pipeline.serve
+        self.poller = SocketPoller(reactor, self.serve_received)
         self.listeners = Listeners(reactor)
+        #: False if its connections come through the ports of another front end in this process.
+        self.has_own_ports = True
         self._housekeeping = Housekeeping(self, reactor)
         self._leader_monitor = LeaderMonitor(self)
         self.batch_policy = BatchPolicy() if config.batch_delays else None
@@ -109,6 +112,8 @@ class FrontEnd(MemberState):
     def _open(self) -> Deferred[None]:
         """Accept connections. Until the member is `serving`, they get four-letter words and no session."""
         self._housekeeping.start()
+        if not self.has_own_ports:
+            return succeed(None)
         self._leave_room_for_files()
         self.poller.start()
         return ensureDeferred(self.listeners.open(self.config.client, self, self.poller))

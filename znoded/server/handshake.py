@@ -9,7 +9,7 @@ import hmac
 import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -46,6 +46,16 @@ def sibling_mark(mark: int, count: int) -> int:
     return mark ^ count % (1 << SIBLING_BITS)
 
 
+class Router(Protocol):
+    """Chooses the cell of each connection, at a proxy with several."""
+
+    def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
+        """Whether another cell has taken a new connection, with its first bytes."""
+
+    def admits(self, connection: ClientConnection) -> bool:
+        """Whether its cell is still the right one. If not, it was closed."""
+
+
 class Handshake:
     """Opens and resumes sessions for one member, and answers four-letter words."""
 
@@ -58,6 +68,7 @@ class Handshake:
         self._opening: dict[tuple[int, int], ClientConnection] = {}
         #: As `ReadGate.confirm`, for what ZooKeeper has committed; set by the `MigrationListener`.
         self.confirm_upstream: Callable[[Callable[[bool], None]], None]
+        self.router: Router | None = None
         self.request_count = 0
         self.zxid_ahead_count = 0
         self.revalidate_count = 0  # those that asked for a session they had
@@ -78,6 +89,8 @@ class Handshake:
 
     def consume(self, connection: ClientConnection, data: bytes) -> bytes:
         """Take the first frame from `data`, and return the rest; or have it kept, until the frame is whole."""
+        if self.router is not None and self.router.hand_over(connection, data):
+            return b""
         if len(data) < 4:
             connection.keep(data, 4)
             return b""
@@ -131,6 +144,8 @@ class Handshake:
     def _connect(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool = False) -> None:
         """`is_confirmed`: all that was committed when the request came is applied here."""
         member = self._member
+        if self.router is not None and not self.router.admits(connection):
+            return
         if member.is_draining or (member.turns_clients_away and not (member.is_read_only and request.read_only)):
             connection.abort()
             return
@@ -150,13 +165,16 @@ class Handshake:
             connection.state = OPENING
             self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
+        connection.read_only_byte = request.read_only is not None
+        if is_behind and is_confirmed and live is None and self.router is not None:
+            self._turn_away(connection)  # its zxid is another cell's, which this one may never reach
+            return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
             self.zxid_ahead_count += 1
             seen = request.last_zxid_seen
             member.cut_off(connection, f"has seen zxid {seen:#x}, which is ahead of this member's {member.zxid:#x}")
             return
-        connection.read_only_byte = request.read_only is not None
         config = member.config
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
         member.admission.leave_lobby(connection)

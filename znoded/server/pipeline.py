@@ -28,7 +28,7 @@ from znoded.server.member_state import MemberState
 from znoded.server.read_gate import HELD_BYTES_LIMIT
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.resumes import Resumes
-from znoded.server.throttle import GRANTED_ONCE, HELD, Throttle
+from znoded.server.throttle import GRANTED_ONCE, HELD, Admit, Throttle
 from znoded.server.turns import TURN_S
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
@@ -94,8 +94,14 @@ class Pipeline:
         self._outstanding_limit = member.limits.outstanding_per_connection
         self._outstanding_bytes_limit = member.limits.outstanding_bytes_per_connection
         self.limit_frames(member.limits.frame_bytes)
-        self._throttle = Throttle(member, self.serve)
+        #: Sees each request of a tree with tenants first.
+        self.admit: Admit = Throttle(member, self.serve).admit
+        self._is_guarded = False
         self._senders = {op: self._sender_of(answer) for op, answer in Answers(member).by_op.items()}
+
+    def guard_with(self, admit: Admit) -> None:
+        """Put this in the place of `admit`, and call it even if the tree has no tenants."""
+        self.admit, self._is_guarded = admit, True
 
     def limit_frames(self, frame_bytes: int) -> None:
         """Take requests up to this size."""
@@ -121,7 +127,8 @@ class Pipeline:
         own_room, own_room_bytes = self._outstanding_limit, self._outstanding_bytes_limit
         nodes = self._tree.nodes
         acls = self._tree.acls
-        tenants, admit = self._tree.tenants, self._throttle.admit
+        tenants, admit = self._tree.tenants, self.admit
+        has_rules = tenants is not None or self._is_guarded
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
         zxid = self._tree.zxid
         frame_limit = self._frame_bytes
@@ -157,7 +164,7 @@ class Pipeline:
                     frame_end = position + 4 + length
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
                         break
-                    if tenants and node_reads:
+                    if has_rules and node_reads:
                         if (
                             op == lane_op
                             and lane_bucket.level >= 1
@@ -171,9 +178,12 @@ class Pipeline:
                             verdict, lane_op, lane_prefix, lane_bucket = admit(
                                 tenants, connection, op, data, position, frame_end
                             )
-                            if verdict == HELD:
-                                position = end
-                                break
+                            if verdict >= HELD:
+                                if verdict == HELD:
+                                    position = end
+                                    break
+                                position, requests, may_stall = frame_end, requests + 1, True
+                                continue
                     if op in writes and takes_writes:
                         requests += 1
                         if pending is None:
@@ -373,7 +383,7 @@ class Pipeline:
         connection.stats.packets_received += 1
         self._stats.packets_received += 1
         self._member.limit_hit("frame_bytes", connection.host, "a request is refused")
-        self._refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
+        self.refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
         send = self._senders.get(op)
@@ -392,7 +402,7 @@ class Pipeline:
         elif op == Op.CLOSE_SESSION:
             self._close_session(connection, xid)
         elif op in NOT_READ_ONLY and connection.is_read_only:
-            self._refuse(connection, xid, ErrorCode.NOT_READ_ONLY)
+            self.refuse(connection, xid, ErrorCode.NOT_READ_ONLY)
         elif op in CHANGES and not connection.owns_session:
             connection.abort()  # its session has moved on to another member
         elif op == Op.RECONFIG and self._member.backend.writable:
@@ -436,7 +446,7 @@ class Pipeline:
 
         return send
 
-    def _refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
+    def refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
         """Answer with an error, in turn."""
         self._in_turn(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
 
@@ -444,7 +454,7 @@ class Pipeline:
         """The log does not take it."""
         if self._member.serving:
             # The disk is full. No code stands for that; this one is known to every client and ends none's connection.
-            self._refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
+            self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
         else:
             # The member stops. A client asks again, at another one, what a lost connection left open; not an error.
             self._in_turn(connection, xid, _hang_up, b"")

@@ -11,7 +11,7 @@ import struct
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from znoded.access.rates import Bucket
 from znoded.jute.errors import ErrorCode
@@ -26,10 +26,13 @@ from znoded.tree.acl import READ, WRITE
 from znoded.tree.tenants.state import Tenants
 
 #: What `admit` answers: the request goes on and the tree decides (falsy); it goes on and the roles allow it; it waits.
-UNCHECKED, GRANTED, HELD = range(3)
+#: Only a guard in front of the throttle answers REFUSED, and it has replied to the request then.
+UNCHECKED, GRANTED, HELD, REFUSED = range(4)
 #: The verdict, and a lane: an op, a prefix and a bucket. For the rest of its pass over this connection's data, the
 #: pipeline charges requests with that op and prefix to the bucket by itself, which is several times faster.
 Admission: TypeAlias = tuple[int, int | None, bytes, Bucket]
+#: As `Throttle.admit`. The first argument is the tree's `Tenants`; a guard is called with None too.
+Admit: TypeAlias = Callable[[Any, ClientConnection, int, bytes, int, int], Admission]
 _UNLIMITED = Bucket(math.inf)
 _UNCHECKED: Admission = (UNCHECKED, None, b"", _UNLIMITED)
 GRANTED_ONCE: Admission = (GRANTED, None, b"", _UNLIMITED)
@@ -42,6 +45,7 @@ _READS = (
 )  # fmt: skip
 #: The ops whose record starts with a path, and the right without which they do not count for its tenant.
 _PERMS = {int(op): READ for op in _READS} | {op: WRITE for op in WRITES if op != Op.MULTI}
+PATH_OPS = frozenset(_PERMS)
 _MULTIS = frozenset((int(Op.MULTI), int(Op.MULTI_READ)))
 _PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 _unpack_int = INT.unpack_from

@@ -68,7 +68,7 @@ function condition() {
   const view = state.cluster;
   if (state.lostAt) return ["Reconnecting", "bad", `This ${view?.proxy ? "proxy" : "member"} has not answered since ${time(state.lostAt)}. What you see may be out of date. Retrying.`];
   if (!view) return ["Connecting", ""];
-  if (view.proxy?.fault) return [view.serving ? "Not serving" : "Starting", view.serving ? "bad" : "warn", `This proxy is not serving: ${view.proxy.fault}. What you see may be out of date.`];
+  if (view.proxy?.fault) return [view.serving ? "Not serving" : "Starting", view.serving ? "bad" : "warn", `This proxy is not serving${view.proxy.cell ? ` cell ${view.proxy.cell}` : ""}: ${view.proxy.fault}. What you see may be out of date.`];
   if (!view.serving) return ["Starting", "warn", "This member is not serving yet: it is loading its data or waiting for the other members."];
   if (view.fault) return ["Stalled", "bad", `This member is not serving: ${view.fault}`];
   if (!view.has_leader) return ["No quorum", "bad", "This member has no leader. You see its local copy, which may be out of date: a lock may have another holder by now."];
@@ -86,7 +86,7 @@ function showState() {
   update(byId("banner"), explanation);
   byId("view").classList.toggle("outdated", Boolean(state.lostAt));
   const view = state.cluster;
-  if (view) update(byId("about"), `znoded ${view.version} · ${view.proxy ? `proxy ${view.proxy.name}` : view.standalone ? "standalone" : `member ${view.member}`} · read-only`);
+  if (view) update(byId("about"), `znoded ${view.version} · ${view.proxy ? `proxy ${view.proxy.name}${view.proxy.cell ? ` · cell ${view.proxy.cell}` : ""}` : view.standalone ? "standalone" : `member ${view.member}`} · read-only`);
 }
 
 function watchCluster() {

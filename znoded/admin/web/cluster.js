@@ -65,6 +65,16 @@ function upstreams({ proxy }) {
     note("For the members and all proxies of the cluster, open this page at a member."));
 }
 
+function cells({ proxy }) {
+  const known = (cell, text) => (cell.cluster ? text : h("span.muted", "–"));
+  const rows = proxy.cells.map((cell) => [
+    cell.name === proxy.cell ? [h("b", cell.name), h("span.muted", " (shown here)")] : h("a", { href: `../${cell.name}/` }, cell.name),
+    cell.fault ? [badge("not served", "bad"), ` ${cell.fault}`] : badge("served", "good"),
+    known(cell, latency(cell.lag_ms / 1000)), known(cell, count(cell.tenants)), known(cell, count(cell.znodes)), count(cell.connections),
+  ]);
+  return card("Cells", table(["Cell", "State", "Lag", "Tenants", "Znodes", "Connections"], rows));
+}
+
 function proxies(view) {
   const upstream = (proxy) => proxy.via || (proxy.member === null ? `This ${view.proxy ? "proxy" : "server"}` : `Member ${proxy.member}`);
   const rows = view.proxies.slice(0, SHOWN_PROXIES).map((proxy) => [
@@ -97,9 +107,9 @@ function tiles(view) {
 
 function render(view) {
   if (!view) return note("Loading…");
-  if (!view.serving && view.proxy) return upstreams(view);
+  if (!view.serving && view.proxy) return [view.proxy.cells && cells(view), upstreams(view)];
   if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves. Its log says what it waits for."));
-  return [tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
+  return [view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
     chart(`Requests per second ${here(view)}`, samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
     chart("Request latency, p99", samples, { reads: (s) => s.reads.p99, writes: (s) => s.writes.p99 }, latency, 0.001),
     !view.proxy && chart("Log latency, p99", samples, { commit: (s) => s.commits.p99, fsync: (s) => s.fsyncs.p99 }, latency, 0.001))];

@@ -1,0 +1,62 @@
+"""One cell as a proxy with several sees it, and the wait until copies of cells are current."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from znoded.proxy.proxy import Proxy
+from znoded.tree.moves.state import TenantState, Whereabouts
+
+#: How long a request waits for another cell's confirmation. Pings wait behind it, so this is well below a timeout.
+CONFIRM_TIMEOUT_S = 1.0
+_NOWHERE = Whereabouts(TenantState.ABSENT, 0)
+
+
+class Cell:
+    """A name from the configuration, and the proxy that follows the cell."""
+
+    def __init__(self, name: str, proxy: Proxy) -> None:
+        self.name = name
+        self.proxy = proxy
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether the copy of its tree is being kept current."""
+        return self.proxy.serving and not self.proxy.upstream.fault
+
+    @property
+    def age_s(self) -> float:
+        """The copy has all that was committed this long ago."""
+        return self.proxy.upstream.leader_silent_ms / 1000
+
+    def whereabouts(self, tenant: bytes) -> Whereabouts:
+        """The last that was heard. A copy that never was current, or has failed, says nothing."""
+        return self.proxy.tree.moves.whereabouts(tenant) if self.proxy.serving else _NOWHERE
+
+
+def confirmed(cells: Collection[Cell], reactor: Any) -> Deferred[list[Cell]]:
+    """Wait until the copies have all that was committed before this call. Fires with the cells that did not say so.
+
+    Cells that are known to be unreachable are not waited for.
+    """
+    unconfirmed = list(cells)
+    waiting = {cell for cell in cells if cell.is_reachable}
+    done: Deferred[list[Cell]] = Deferred(lambda _done: timer.cancel())
+
+    def answered(cell: Cell, is_confirmed: bool) -> None:
+        if done.called:
+            return
+        waiting.remove(cell)
+        if is_confirmed:
+            unconfirmed.remove(cell)
+        if not waiting:
+            timer.reset(0)  # not from within the upstream's frame: what follows serves clients of other cells
+
+    timer = reactor.callLater(CONFIRM_TIMEOUT_S if waiting else 0, done.callback, unconfirmed)
+    for cell in list(waiting):
+        cell.proxy.upstream.confirm_reads(partial(answered, cell))
+    return done

@@ -1,0 +1,192 @@
+"""The cells of one process behind shared client ports.
+
+The default cell's proxy owns the ports, and holds each connection until its first bytes. By then TLS is up, and the
+connection is handed to its cell. Every cell's limits on connections count those of all.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import Any
+
+from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.cells.cell import Cell
+from znoded.cells.guard import Guard
+from znoded.cells.placement import CLAIMS, Placements, Unplaced
+from znoded.cells.routes import Caller, Routes, Target
+from znoded.config import Config
+from znoded.config.several_cells import cell_config, default_cell
+from znoded.net.polling import SocketPoller
+from znoded.proxy.proxy import Proxy
+from znoded.server.connection import NEW, ClientConnection
+from znoded.server.drain import Drain, Drainable
+from znoded.status import figures
+
+log = Logger()
+
+#: Between two looks for tenants that have changed their cell.
+LOOK_S = 0.1
+LOGGED_CHARACTERS = 600
+REASONS = ("conflict", "moving", "no_tenant", "other_cell", "unreachable")
+
+
+class Router:
+    """`make_proxy(config)` makes the proxy of one cell; it is called in the order of `proxy.cells`."""
+
+    def __init__(self, config: Config, reactor: Any, make_proxy: Callable[[Config], Proxy]) -> None:
+        self._config = config
+        self._reactor = reactor
+        self.cells = {name: Cell(name, make_proxy(cell_config(config, name))) for name in config.proxy.cells}
+        self.default = self.cells[default_cell(config)]
+        self.placements = Placements(list(self.cells.values()), reactor.seconds)
+        self.routes = Routes(config.proxy.routes)
+        #: Called after a tenant may have changed its cell.
+        self.on_change: Callable[[], None] = lambda: None
+        self._refusals = Counter(dict.fromkeys(REASONS, 0))
+        #: A message for each tenant that several cells claim.
+        self.conflicts: set[str] = set()
+        self._faults = dict.fromkeys(self.cells, "")
+        self._placed: object = None
+        self._look_count = 0
+        self._looking = LoopingCall(self._look)
+        self._looking.clock = reactor
+        host = self.default.proxy
+        host.poller.stop()
+        host.poller = SocketPoller(reactor, self._serve)
+        proxies = {name: cell.proxy for name, cell in self.cells.items()}
+        for cell in self.cells.values():
+            proxy = cell.proxy
+            proxy.share_process(cell.name, proxies, host)
+            proxy.handshake.router = self
+            others = [other for other in self.cells.values() if other is not cell]
+            proxy.pipeline.guard_with(Guard(cell, others, self.placements, reactor, self.complain).admit)
+
+    # ---- life
+
+    def start(self) -> None:
+        """Begin to watch the placements. The caller starts each cell's proxy, and need not wait for any."""
+        self._looking.start(LOOK_S, now=False)
+
+    def drain(self, api_connections: Sequence[Drainable]) -> Deferred[None]:
+        """As `FrontEnd.drain`, with the connections of all cells in turn."""
+        self.default.proxy.listeners.close()
+        clients: list[ClientConnection] = []
+        for cell in self.cells.values():
+            cell.proxy.is_draining = True
+            clients += (connection for connection in cell.proxy.admission if not connection.is_own)
+        clients.sort(key=lambda connection: connection.accepted_ms)
+        return Drain(self._reactor, [*clients, *api_connections], self._config.client.drain_ms).done
+
+    async def stop(self) -> None:
+        """The default cell is the last, because its poller reads the connections of all."""
+        if self._looking.running:
+            self._looking.stop()
+        await self.default.proxy.listeners.close()
+        await gatherResults(
+            [maybeDeferred(cell.proxy.stop) for cell in self.cells.values() if cell is not self.default]
+        )
+        await maybeDeferred(self.default.proxy.stop)
+
+    # ---- connections
+
+    def _serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None:
+        by_proxy: dict[Any, list[tuple[ClientConnection, bytes]]] = {}
+        for each in received:
+            by_proxy.setdefault(each[0].member, []).append(each)
+        for proxy, its in by_proxy.items():
+            proxy.serve_received(its)
+
+    def cell_of(self, target: Target) -> Cell:
+        """Where a route leads now. Raises Unplaced."""
+        if not target.tenant:
+            return self.cells[target.cell] if target.cell else self.default
+        home = self.placements.reachable_home(target.tenant)
+        if home is None:
+            raise Unplaced("no_tenant", target.tenant, "a route names it as a tenant, but no cell has its policy")
+        return home
+
+    def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
+        """Route a new connection. True if another cell's proxy has taken it, with `data`."""
+        if connection.is_own:
+            return False
+        target = self.routes.target(Caller(connection.transport))
+        connection.tenant = target.tenant
+        try:
+            proxy = self.cell_of(target).proxy
+        except Unplaced:
+            return False  # it may only want a four-letter word; `admits` refuses it a session
+        if proxy is connection.member:
+            return False
+        connection.move_to(proxy)
+        if connection.state is NEW:
+            proxy.pipeline.serve([(connection, data)])
+        return True
+
+    def admits(self, connection: ClientConnection) -> bool:
+        """Whether a connection may have a session where it is; if not, it is closed, and its client tries again."""
+        try:
+            if not connection.tenant or self.cell_of(Target(tenant=connection.tenant)).proxy is connection.member:
+                return True
+        except Unplaced as unplaced:
+            self.complain(connection.host, unplaced.reason, f"connection refused: {unplaced}")
+        connection.abort()
+        return False
+
+    def complain(self, host: str, reason: str, why: str) -> None:
+        """Count a refusal, and log it at a limited rate."""
+        self._refusals[reason] += 1
+        if self.default.proxy.complaints.allows(reason):
+            log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:LOGGED_CHARACTERS])))
+
+    # ---- changes
+
+    def has_left(self, cell: Cell, tenant: bytes) -> bool:
+        """Whether those who came to this cell for a tenant are now in the wrong one."""
+        try:
+            return self.placements.home(tenant) not in (cell, None)
+        except Unplaced as unplaced:
+            return unplaced.reason != "conflict" or cell.whereabouts(tenant).state not in CLAIMS
+
+    def _look(self) -> None:
+        trees = [(cell.proxy.serving, cell.proxy.tree.tenants) for cell in self.cells.values()]
+        placed = [(serving, tenants, tenants and tenants.changed_zxid) for serving, tenants in trees]
+        if placed != self._placed:
+            self._placed = placed
+            for cell in self.cells.values():
+                self._close_strays(cell)
+            self.on_change()
+        self._look_count += 1
+        if self._look_count % round(1 / LOOK_S) == 0:
+            self._log_changes()
+
+    def _close_strays(self, cell: Cell) -> None:
+        has_left = cache(partial(self.has_left, cell))
+        strays = [each for each in cell.proxy.admission if each.tenant and not each.has_ended and has_left(each.tenant)]
+        for connection in strays:
+            connection.abort()
+        if strays:
+            log.info("closed {count} connections whose tenant has left cell {cell}", count=len(strays), cell=cell.name)
+
+    def _log_changes(self) -> None:
+        for name, cell in self.cells.items():
+            fault = "" if cell.is_reachable else cell.proxy.fault
+            if fault and not self._faults[name]:
+                log.warn("cell {cell} is not served: {fault}", cell=name, fault=fault)
+            elif self._faults[name] and not fault:
+                log.info("cell {cell} is served", cell=name)
+            self._faults[name] = fault
+        before, self.conflicts = self.conflicts, set(map(str, self.placements.conflicts()))
+        for conflict in sorted(self.conflicts - before):
+            log.error("{conflict}", conflict=conflict)
+
+    def figures(self) -> Iterator[figures.Figure]:
+        """Those of the routing."""
+        yield figures.Gauge("proxy_tenant_conflicts", len(self.conflicts), "Tenants that several cells claim")
+        for reason, count in self._refusals.items():
+            text = "Connections and requests refused because of a tenant's cell"
+            yield figures.Counter("proxy_routing_refusals", count, text, {"reason": reason})

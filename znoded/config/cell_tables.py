@@ -1,0 +1,97 @@
+"""The tables of a proxy that follows several cells: `[proxy.cells.NAME]` and `[[proxy.routes]]`."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from znoded.config import values
+from znoded.config.addresses import PORT_MOST
+from znoded.config.fields import key, section, section_reader
+from znoded.config.tls_tables import CellTlsConfig
+from znoded.config.values import Problem, Reader, shown, wrong
+
+CELLS_MOST = 64
+#: In a route's condition it matches any name, which is then the route's tenant.
+ANY_TENANT = "{tenant}"
+#: A cell's name appears in URLs and metric labels.
+_CELL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
+_ATTRIBUTE = re.compile(r"(?:\\.|[^\\,+])+")
+
+
+def attributes_of(subject: str) -> list[tuple[str, str]]:
+    """The types and values in a distinguished name of RFC 2253. Escapes are kept."""
+    pairs = (attribute.partition("=") for attribute in _ATTRIBUTE.findall(subject))
+    return [(kind.strip().upper(), value.strip()) for kind, _, value in pairs]
+
+
+def _matching(pattern: str, expected: str) -> Reader:
+    def read(value: object, key: str, problems: list[Problem]) -> str | None:
+        if isinstance(value, str) and re.fullmatch(pattern, value.replace(ANY_TENANT, "t", 1)):
+            return value
+        problems.append(wrong(key, shown(value), expected))
+        return None
+
+    return read
+
+
+_server_name = _matching(r"[\w-]+(\.[\w-]+)*\.?", f"a host name without a port or *; one label may be {ANY_TENANT}")
+_SUBJECT_PART = r"\s*[A-Za-z0-9.]+\s*=(\\.|[^\\,+{}])+"
+_subject = _matching(
+    rf"{_SUBJECT_PART}([,+]{_SUBJECT_PART})*", f'attributes of a subject, such as "CN=billing" or "OU={ANY_TENANT}"'
+)
+
+
+def _tenant(value: object, key: str, problems: list[Problem]) -> str | None:
+    if isinstance(value, str) and re.fullmatch(r"[^/{\x00-\x1f]+", value) and value not in (".", "..", "zookeeper"):
+        return value
+    problems.append(wrong(key, shown(value), 'the name of a top-level znode without its slash, such as "billing"'))
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class FollowedCell:
+    """One cell of a proxy. Without a secret or TLS of its own, it has those of the rest of the file."""
+
+    upstream: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2888"]'))
+    secret_file: str | None = key(values.secret_file, None)
+    tls: CellTlsConfig | None = section(CellTlsConfig, optional=True)
+    #: Where other proxies can follow this cell.
+    listen: str | None = key(values.optional_endpoint, None)
+
+
+@dataclass(frozen=True, slots=True)
+class RouteConfig:
+    """A connection that meets all the conditions goes to `cell`, or to the cell of `tenant`."""
+
+    port: int | None = key(values.integer(1, PORT_MOST, ""), None)
+    server_name: str | None = key(_server_name, None)
+    #: Attributes that the subject of the client's certificate must have, among others and in any order.
+    certificate: str | None = key(_subject, None)
+    cell: str | None = key(values.text, None)
+    tenant: str | None = key(_tenant, None)
+
+    @property
+    def patterns(self) -> list[str]:
+        """The conditions that name the tenant."""
+        return [text for text in (self.server_name, self.certificate) if text and ANY_TENANT in text]
+
+
+def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, FollowedCell]:
+    """The reader of `proxy.cells`."""
+    cells = values.table_of(section_reader(FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
+    expected = "a name of up to 63 letters, digits, hyphens and underscores"
+    problems.extend(wrong(f"{key}.{name}", shown(name), expected) for name in cells if not _CELL_NAME.fullmatch(name))
+    if len(cells) > CELLS_MOST:
+        problems.append(Problem(key, f"has {len(cells)} cells; a proxy follows at most {CELLS_MOST}"))
+    return dict(cells)
+
+
+def read_routes(value: object, key: str, problems: list[Problem]) -> tuple[RouteConfig, ...]:
+    """The reader of `proxy.routes`."""
+    if not isinstance(value, list) or not all(isinstance(route, dict) for route in value):
+        problems.append(
+            Problem(key, f"each route is a table of its own that begins with [[{key}]], in double brackets")
+        )
+        return ()
+    return tuple(section_reader(RouteConfig)(route, f"{key}[{index}]", problems) for index, route in enumerate(value))
