@@ -272,7 +272,7 @@ def test_a_cell_that_is_down_or_hangs_does_not_stop_the_other(tmp_path):
         tier.west.stop()
         assert tier.api("txn", then=put("/maybe"))[0] == "placement_unknown"
         assert tier.api("session/create")[0] == "east"
-        assert tier.proxy.stop() == 0
+        assert tier.proxy.stop() == -signal.SIGTERM
         assert "Traceback" not in tier.log()
 
 
@@ -293,7 +293,7 @@ def test_cells_share_the_limits_the_balancers_and_the_drain(tmp_path):
         assert not opens("127.0.0.4", tier.proxy.port)
         counts = [each["connections"] for each in json.loads(tier.admin("/cells")[1])["cells"]]
         assert counts == [1 + 1, 2 + 1]  # each with the API's own
-        assert tier.proxy.end(signal.SIGTERM) == 0
+        assert tier.proxy.stop() == -signal.SIGTERM
         assert [connection.recv(1) for connection in held] == [b""] * 3
         assert "draining 3 client connections" in tier.log()
         assert "Traceback" not in tier.log()
