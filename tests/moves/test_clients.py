@@ -221,3 +221,12 @@ def test_a_ttl_node_gets_its_whole_time_at_the_target(source: MemoryCell, target
     assert b"/t/ttl" in target.tree.nodes
     target.pass_time(90, 2)
     assert b"/t/ttl" not in target.tree.nodes
+
+
+def test_the_target_overtakes_what_the_source_gave_out_during_the_copy(source: MemoryCell, target: MemoryCell) -> None:
+    move(source, target, before="release")
+    for _ in range(50):
+        source.put("/other")
+    seen = source.done("get", {"key": "/t/a"})["revision"]
+    move(source, target)
+    assert target.put("/t/a") > target.placement.history_zxid > seen

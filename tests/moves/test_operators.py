@@ -11,6 +11,7 @@ from znoded.cli import mover
 from znoded.cli.mover import MoveFailed
 from znoded.feature_level import Level
 from znoded.migrate.exporter import requirements, why_not_exportable
+from znoded.server.tenant_figures import tenant_figures
 from znoded.tree.migration.state import Migration
 from znoded.tree.migration.state import Phase as MigrationPhase
 from znoded.tree.moves.state import NEVER_MOVED, Phase
@@ -159,6 +160,16 @@ def test_a_target_restored_from_the_middle_finishes(source, target, backed_up: s
     assert not is_writable(target)
     move(source, target)
     assert (target.znodes, is_writable(target)) == (znodes, True)
+
+
+def test_a_metric_counts_unfinished_moves(source: MemoryCell, target: MemoryCell) -> None:
+    def moving(cell: MemoryCell) -> list[float]:
+        return [figure.value for figure in tenant_figures(cell.member) if figure.name == "tenants_moving"]
+
+    move(source, target, before="activate")
+    assert moving(source) == moving(target) == [1]
+    move(source, target)
+    assert moving(source) == moving(target) == [0]
 
 
 def test_an_export_waits_for_the_move(source: MemoryCell, target: MemoryCell) -> None:

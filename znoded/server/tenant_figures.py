@@ -42,6 +42,7 @@ def tenant_figures(member: MemberState) -> Iterator[Figure]:
     if tenants is None:
         return
     yield Gauge("tenants", len(tenants.by_name), "Tenants whose policy is in force")
+    yield Gauge("tenants_moving", len(member.tree.moves.unfinished()), "Tenants whose move is unfinished")
     measured = [(tenant, usage_of(member, tenant)) for tenant in tenants.by_name.values()]
     for tenant, usage in nlargest(TENANTS_EXPORTED, measured, key=lambda each: _rank(each[1])):
         label = {"tenant": tenant.name.decode()}
