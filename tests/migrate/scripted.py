@@ -15,6 +15,7 @@ from tests.tree.following import CHECK, EPOCH, FIRST, OLD, multi
 from znoded.config import parse
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.config.schema import MigrateConfig
+from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.txns import decode_txn
@@ -38,7 +39,7 @@ def snapshot_of(state):
 
 class _Replica(HandReplica):
     def require_level(self, level):
-        assert level == self.required_level
+        assert level == Level.ONE_ENGINE <= self.required_level
 
 
 class Migrating(House):
