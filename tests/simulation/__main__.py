@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
+from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import Simulation, run
 from tests.zab_raft.core.history import Violation
 
@@ -17,22 +18,24 @@ def main(run: Callable[..., Simulation]) -> None:
     parser.add_argument("seed", type=int, nargs="?", help="show every event of this run")
     parser.add_argument("--seeds", type=int, nargs=2, metavar=("FIRST", "COUNT"))
     parser.add_argument("--stop", action="store_true", help="at the first seed that fails")
+    parser.add_argument("--proxies", action="store_true", help="skip the seeds that have no proxies")
     arguments = parser.parse_args()
     if arguments.seed is not None:
         simulation = run(arguments.seed, show=True)
         print(f"seed {arguments.seed}: nothing found; {dict(simulation.reached)}")
     else:
         first, count = arguments.seeds or (0, 100)
-        sys.exit(try_seeds(run, first, count, arguments.stop))
+        seeds = [seed for seed in range(first, first + count) if not arguments.proxies or has_proxies(seed)]
+        sys.exit(try_seeds(run, seeds, arguments.stop))
 
 
-def try_seeds(run: Callable[..., Simulation], first: int, count: int, stop: bool) -> bool:
+def try_seeds(run: Callable[..., Simulation], seeds: list[int], stop: bool) -> bool:
     """Run these seeds, and say which fail. True if any did."""
     failed = 0
     began_s = time.process_time()
     gc.disable()
-    for seed in range(first, first + count):
-        if not seed % 20:
+    for place, seed in enumerate(seeds):
+        if not place % 20:
             gc.collect()
         try:
             run(seed)
@@ -42,7 +45,7 @@ def try_seeds(run: Callable[..., Simulation], first: int, count: int, stop: bool
             if stop:
                 break
     took_s = time.process_time() - began_s
-    print(f"{count} seeds, {failed} failed, {took_s:.0f} s of CPU")
+    print(f"{len(seeds)} seeds, {failed} failed, {took_s:.0f} s of CPU")
     return bool(failed)
 
 

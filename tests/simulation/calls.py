@@ -37,8 +37,8 @@ class Call:
     """One request, and what became of it. `began` and `ended` are places in the order of all that clients saw."""
 
     __slots__ = (
-        "began", "body", "client", "data", "ended", "error", "flags", "floor", "number", "op", "parts", "path",
-        "record", "version", "watch", "xid", "zxid",
+        "began", "began_alone", "began_s", "body", "client", "data", "ended", "error", "flags", "floor", "number", "op",
+        "parts", "path", "record", "version", "watch", "xid", "zxid",
     )  # fmt: skip
 
     def __init__(self, op: int, record: bytes, path: bytes = b"") -> None:
@@ -55,6 +55,9 @@ class Call:
         self.parts: tuple[Call, ...] = ()
         self.floor = 0
         self.began = 0
+        self.began_s = 0.0
+        #: No other request of its connection was unanswered.
+        self.began_alone = False
         self.ended: int | None = None
         self.error = 0
         self.zxid = 0

@@ -76,12 +76,10 @@ class Client:
     def _connect(self) -> None:
         if self.line is not None:
             return
-        machines = [machine for machine in self.simulation.machines.values() if machine.runs and machine.is_listening]
-        if not machines:
+        machine = self.simulation.some_server(self.world.chance, lambda each: each.is_listening)
+        if machine is None:
             self.world.at(0.1, "no member", self._connect)
             return
-        machine = self.world.chance.choice(machines)
-        assert machine.process is not None
         line = self.simulation.line(machine, self._frame, self._lost)
         self.line = line
         self._is_open = False
@@ -222,6 +220,7 @@ class Client:
         call.client, call.number = self.number, self._calls
         call.floor = self.simulation.visible
         call.began = self.simulation.next_place()
+        call.began_s, call.began_alone = self.world.now_s, not self._pending
         self.wants_to_close |= call.op == Op.CLOSE_SESSION
         if call.is_write:
             self.writes_sent += 1

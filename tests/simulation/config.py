@@ -10,10 +10,13 @@ from tests.simulation.trouble import ELECTION_MS, HEARTBEAT_MS, TICK_MS, Trouble
 from znoded.config import Config, parse
 
 SEGMENT_BYTES = 16_384
+DRAIN_MS = 500
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 
 
-def member_config(number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble) -> Config:
+def member_config(
+    number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble, backlog_bytes: int
+) -> Config:
     """The configuration of one member; `roles` has all that it names, by their numbers."""
     members = {
         str(each): {"peer": f"127.0.0.1:{2000 + each}", "client": f"127.0.0.1:{3000 + each}", "role": role}
@@ -37,7 +40,25 @@ def member_config(number: int, roles: Mapping[int, str], directory: Path, troubl
         client=replace(config.client, listen=()),
         log=replace(config.log, segment_bytes=SEGMENT_BYTES, checkpoint_bytes=trouble.checkpoint_bytes),
         cell=replace(config.cell, log_tail_bytes=trouble.log_tail_bytes),
+        proxy=replace(config.proxy, backlog_bytes=backlog_bytes),
     )
+
+
+def proxy_config(number: int, upstreams: list[int], backlog_bytes: int, of_member: Config) -> Config:
+    """The configuration of a proxy that others may follow. It inherits its timing, and keeps a member's history."""
+    proxy = {"upstream": [f"127.0.0.1:{2000 + each}" for each in upstreams], "listen": f"tcp:{2000 + number}"}
+    config = parse({"admin": {}, "limits": {"connections_per_address": 0}, "proxy": proxy})
+    return replace(
+        config,
+        client=replace(config.client, drain_ms=DRAIN_MS),
+        history=of_member.history,
+        proxy=replace(config.proxy, backlog_bytes=backlog_bytes),
+    )
+
+
+def number_at(address: str) -> int:
+    """The member or proxy that proxies reach at this address."""
+    return int(address.rpartition(":")[2]) - 2000
 
 
 def server_line(number: int, role: str) -> bytes:

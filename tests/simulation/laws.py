@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger, LogLevel
 
 from tests.simulation.reference import ObservedTree
+from znoded.proxy import proposals
 from znoded.server import front_end, member_state
+from znoded.server.feed import downstream
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -48,6 +50,10 @@ def simulated(simulation: Simulation) -> Iterator[None]:
         (Logger, "emit", emit),
         (front_end, "exit_in_failure", exit_in_failure),
         (member_state, "Tree", ObservedTree),
+        # So small that a snapshot takes many round trips, and that a slow proxy is dropped.
+        (downstream, "ROWS_PER_FRAME", 4),
+        (downstream, "QUEUE_MARGIN_BYTES", 4_000),
+        (proposals, "WINDOW_BYTES", simulation.proxies.window_bytes),
     ]
     before = [(owner, name, getattr(owner, name)) for owner, name, _ in laws]
     for owner, name, law in laws:

@@ -45,12 +45,16 @@ class Line:
         #: Nothing of what is sent either way arrives any more, and nobody is told.
         self.is_silent = False
         self.is_given_up = False
+        #: When the server last took bytes.
+        self.heard_s = 0.0
         self.touched: Callable[[], None] = lambda: None
+        #: Called when the server closes it.
+        self.closing: Callable[[], None] = lambda: None
         self._name = f"line {number}"
         self._frame = frame
         self._closed = closed
         self._splitter = FrameSplitter(FRAME_BYTES_LIMIT)
-        self._is_closed = False
+        self.is_closed = False
         self._is_paused = False
         self._inbox: deque[bytes] = deque()
         self._last_up_s = self._last_down_s = 0.0
@@ -82,7 +86,7 @@ class Line:
     # ---- the network and the server's process
 
     def _arrive(self, data: bytes) -> None:
-        if self._is_closed or self.is_silent:
+        if self.is_closed or self.is_silent:
             return
         if self._is_paused or self._inbox:
             self._inbox.append(data)
@@ -91,11 +95,12 @@ class Line:
 
     def _take(self, data: bytes) -> None:
         self.connection.dataReceived(data)
+        self.heard_s = self.world.now_s
         self.touched()
 
     def _lose(self) -> None:
-        if not self._is_closed and not self.is_silent:
-            self._is_closed = True
+        if not self.is_closed and not self.is_silent:
+            self.is_closed = True
             self.connection.connectionLost()
 
     def break_off(self) -> None:
@@ -105,13 +110,13 @@ class Line:
 
     def end(self, is_heard: bool) -> None:
         """The server's process ended."""
-        self._is_closed = True
+        self.is_closed = True
         if is_heard:
             self.world.at(self.world.chance.uniform(0.0002, 0.002), self._name, self._close_client)
 
     def block(self) -> None:
         """The client stops reading."""
-        if not self._is_closed and self._producer is not None and not self._is_blocked:
+        if not self.is_closed and self._producer is not None and not self._is_blocked:
             self._is_blocked = True
             self.process.run(self._producer.pauseProducing)
 
@@ -119,7 +124,7 @@ class Line:
         """The client reads again."""
         if self._is_blocked:
             self._is_blocked = False
-            if not self._is_closed:
+            if not self.is_closed:
                 self.process.run(self._unblock)
 
     def _unblock(self) -> None:
@@ -152,17 +157,18 @@ class Line:
         return Peer()
 
     def write(self, data: bytes) -> None:
-        if not self._is_closed:
+        if not self.is_closed:
             self._down(partial(self._deliver, data))
 
     def loseConnection(self) -> None:
-        if not self._is_closed:
+        if not self.is_closed:
+            self.closing()
             self._down(self._close_client)
             self.process.at(0, self._lose, self._name)
 
     def abortConnection(self) -> None:
         """What was written may be lost."""
-        if not self._is_closed:
+        if not self.is_closed:
             self.loseConnection()
 
     def pauseProducing(self) -> None:
@@ -179,5 +185,5 @@ class Line:
         self._producer = None
 
     def _drain(self) -> None:
-        while self._inbox and not self._is_paused and not self._is_closed:
+        while self._inbox and not self._is_paused and not self.is_closed:
             self._take(self._inbox.popleft())

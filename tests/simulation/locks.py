@@ -261,11 +261,6 @@ class LockSimulation(Simulation):
         self._unrest = random.Random(f"{seed} workers")
         self.world.at(1.0, "workers", self._start_workers)
 
-    @property
-    def is_calm(self) -> bool:
-        """Trouble is over."""
-        return self._is_calm
-
     def got(self, token: int, tenure: Tenure) -> None:
         """A worker is told that it has the lock: all that had it before know that they do not have it any more.
 
@@ -295,7 +290,7 @@ class LockSimulation(Simulation):
 
     def _trouble_worker(self) -> None:
         """A worker is paused, or its connection breaks, stalls or falls silent: by preference of one that is inside."""
-        if self._is_calm:
+        if self.is_calm:
             return
         chance = self._unrest
         inside = [worker for worker in self.workers if worker.phase is Phase.INSIDE]

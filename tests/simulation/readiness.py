@@ -1,13 +1,12 @@
-"""Whether all members come to say that they are ready, once the trouble is over."""
+"""Whether all members and proxies come to say that they are ready, once the trouble is over."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.simulation.machine import Machine
-
 if TYPE_CHECKING:
+    from tests.simulation.proxies import Server
     from tests.simulation.simulation import Simulation
 
 ASKS_AGAIN_S = 0.1
@@ -23,7 +22,7 @@ class Probes:
 
     def all_ready(self) -> bool:
         """Each member that runs has said so."""
-        running = [machine for machine in self._simulation.machines.values() if machine.runs]
+        running = [machine for machine in self._simulation.servers if machine.runs]
         for machine in running:
             if machine.number not in self._told:
                 self._told[machine.number] = None
@@ -31,10 +30,10 @@ class Probes:
                 machine.process.run(partial(self._look, machine))
         return all(self._told[machine.number] == "" for machine in running)
 
-    def _look(self, machine: Machine) -> None:
+    def _look(self, machine: Server) -> None:
         machine.member.look_at_readiness().addCallback(partial(self._answered, machine))
 
-    def _answered(self, machine: Machine, missing: str) -> None:
+    def _answered(self, machine: Server, missing: str) -> None:
         self._told[machine.number] = missing
         if missing:
             world = self._simulation.world

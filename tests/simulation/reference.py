@@ -119,7 +119,9 @@ class NumberedConnection(ClientConnection):
 class Reference:
     """What was applied anywhere."""
 
-    def __init__(self, admitted: Callable[[int, Step], None], ended: Callable[[int, Step], None]) -> None:
+    def __init__(
+        self, admitted: Callable[[int, Step], None], ended: Callable[[int, Step], None], now_s: Callable[[], float]
+    ) -> None:
         """`admitted` is told of each command of a client that was taken, `ended` of each session's end."""
         self.steps: dict[int, Step] = {}
         self.last = 0
@@ -129,6 +131,9 @@ class Reference:
         self.ended: set[int] = set()
         self._admitted = admitted
         self._ended = ended
+        self._now_s = now_s
+        #: Each index, and when it was first applied.
+        self.applied_at: list[tuple[int, float]] = []
 
     def applied(self, tree: Tree, index: int, command: bytes, result: Applied) -> None:
         """A member applied a command."""
@@ -176,6 +181,7 @@ class Reference:
     def _put_down(self, tree: Tree, index: int, command: bytes, result: Applied) -> None:
         step = self.steps[index] = Step(command, result, list(tree.events), State.of(tree))
         self.last = index
+        self.applied_at.append((index, self._now_s()))
         for event_type, path, _acl in tree.events:
             self.changes_of.setdefault(path, []).append((index, event_type))
             self.changes.append((index, event_type, path))

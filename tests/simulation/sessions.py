@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from typing import TYPE_CHECKING
 
 from tests.simulation.reference import Step
@@ -28,11 +29,23 @@ class SessionWitness:
         self._touches: dict[int, deque[tuple[float, int]]] = {}
         self._decisions: dict[bytes, str] = {}
         self.decided_sessions: set[int] = set()
+        self._leased_until_s: dict[int, float] = {}
+        self._expired_s: dict[int, float] = {}
 
     def touched(self, session_id: int, number: int) -> None:
-        """A member heard a session."""
+        """A member or a proxy heard a session."""
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
+
+    def leased(self, session_id: int, until_s: float) -> None:
+        """A linearizable read was answered: its client counts on a whole timeout from when it asked (X8)."""
+        self._leased_until_s[session_id] = max(until_s, self._leased_until_s.get(session_id, 0.0))
+        self._check_lease(session_id)
+
+    def _check_lease(self, session_id: int) -> None:
+        if session_id in self._expired_s:
+            early_s = self._leased_until_s.get(session_id, 0.0) - self._expired_s[session_id]
+            require(early_s < CLOCK_S, "X8", f"session {session_id:x} expired {early_s:.3f} s before its lease ended")
 
     def decided(self, machine: Machine, command: bytes) -> None:
         """A member decided to end a session that was silent."""
@@ -44,6 +57,9 @@ class SessionWitness:
         """A session ended. If a member decided that, it was right."""
         fault = self._decisions.get(step.command)
         require(not fault, "X6", f"session {step.result[0]:x} ended at zxid {zxid}: {fault}")
+        if fault is not None:
+            self._expired_s[step.result[0]] = self._simulation.world.now_s
+            self._check_lease(step.result[0])
 
     def _fault(self, leader: Machine, session_id: int) -> str:
         now_s = self._simulation.world.now_s
@@ -56,14 +72,27 @@ class SessionWitness:
         since_s = max(leader.leads_since_s, leader.resumed_s)
         if now_s - since_s < timeout_s:
             return f"member {leader.number} leads, or goes on, for {now_s - since_s:.3f} s, its timeout is {timeout_s}"
-        tick_s = self._simulation.config_of(leader.number).tick_ms / 1000
+        on_its_way_s = self._simulation.config_of(leader.number).tick_ms / 1000 / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
         for touch_s, number in self._touches.get(session_id, ()):
-            known_s = touch_s + tick_s / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
-            if number == leader.number:
-                known_s = touch_s + CLOCK_S
-            if now_s - touch_s < timeout_s and known_s < now_s and self._is_sound(leader, number, touch_s):
-                return f"member {number} heard it {now_s - touch_s:.3f} s ago, its timeout is {timeout_s}"
+            teller, since_s = self._teller(session_id, number, touch_s)
+            known_s = touch_s + CLOCK_S if number == leader.number else since_s + on_its_way_s
+            if now_s - touch_s < timeout_s and known_s < now_s and self._is_sound(leader, teller, since_s):
+                return f"server {number} heard it {now_s - touch_s:.3f} s ago, its timeout is {timeout_s}"
         return ""
+
+    def _teller(self, session_id: int, number: int, touch_s: float) -> tuple[int, float]:
+        """The member by which the leader learns of a touch, and from when on it can; infinity for never.
+
+        A proxy that still has the connection tells a new upstream what it had told the last one.
+        """
+        proxies = self._simulation.proxies
+        host = proxies.hosts.get(number)
+        if host is None:
+            return number, touch_s
+        way = proxies.sound_since(host)
+        if way is None or (way[1] > touch_s and not host.has_kept(session_id, touch_s)):
+            return number, inf
+        return way[0].number, max(way[1], touch_s)
 
     def _is_sound(self, leader: Machine, number: int, since_s: float) -> bool:
         """Whether what the member heard since then could be told to this leader."""

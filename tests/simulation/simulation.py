@@ -26,12 +26,15 @@ from tests.simulation.line import Line
 from tests.simulation.linearizability import is_linearizable, operations
 from tests.simulation.machine import Machine, Voters, quick_directory
 from tests.simulation.network import Network, WorldPeers
+from tests.simulation.proxies import Proxies, Server, has_proxies
+from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.readiness import Probes
 from tests.simulation.reference import NumberedConnection, Reference, Step
 from tests.simulation.sessions import SessionWitness
 from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
-from tests.simulation.world import World
+from tests.simulation.world import Process, World
+from tests.simulation.write_order import WriteOrder, asked_in
 from tests.tree.test_checkpoint_tables import state
 from tests.zab_raft.core.history import History, Violation, require
 from tests.zab_raft.replica.hand_over import hand_over
@@ -39,8 +42,6 @@ from znoded.config import Config
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.server.membership import configured_roster
-from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES
-from znoded.tree.reconfig import original
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.messages import Message
 from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
@@ -54,19 +55,12 @@ FREEZE_ODDS = 0.25
 HANG_ODDS = 0.15
 
 
-class Sent:
-    """The writes of one connection, in the order in which its client sent them."""
-
-    def __init__(self) -> None:
-        self.calls: list[tuple[int, Call]] = []
-        self.admitted = 0
-
-
 class Simulation:
     """One run. Equal seeds give equal runs, byte for byte."""
 
     #: What shows a run again.
     module = "tests.simulation"
+    may_have_proxies = True
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         self.seed = seed
@@ -83,26 +77,25 @@ class Simulation:
         self.voters = Voters()
         self.disk_faults = DiskFaults(self)
         self.history = History(cast(Any, SimpleNamespace(members=self.voters)))
-        self.reference = Reference(self._admitted, self._session_ended)
+        self._order = WriteOrder()
+        self.reference = Reference(self._order.admitted, self._session_ended, lambda: self.world.now_s)
         self.sessions = SessionWitness(self)
         self.clocks, self.versions = Clocks(self), Versions(self)
         self.network = Network(self.world, directory, self._frame_sent, self._frame_received)
         #: The clients ask for nothing more by themselves.
         self.is_quiet = False
+        self.proxies = Proxies(self, self.may_have_proxies and has_proxies(seed))
         self._place = 0
         self._line_count = 0
-        self._lines: dict[Line, int] = {}
+        self.lines: dict[Line, int] = {}
         #: So long nothing that a client sends arrives, not by a new connection either.
         self._unreachable_until_s = 0.0
-        #: By session and attach.
-        self._sent: dict[tuple[int, int], Sent] = {}
-        self._sent_of_line: dict[Line, Sent] = {}
-        self._last_ordinal: dict[int, int] = {}
         self._sequential: set[bytes] = set()
         self._configs: dict[int, Config] = {}
         #: The members in the configuration of those that were wiped: who wipes one writes down who is there now.
         self._tables: dict[int, dict[int, str]] = {}
-        self._is_calm = False
+        #: The trouble is over.
+        self.is_calm = False
         self._removed: set[int] = set()
         founding = range(1, self.trouble.members + self.trouble.learners + 1)
         self._founding = {number: self._role(number) for number in founding}
@@ -128,8 +121,8 @@ class Simulation:
             ) from error
         finally:
             with simulated(self):
-                for machine in self.machines.values():
-                    machine.end(is_heard=False)
+                for server in self.servers:
+                    server.end(is_heard=False)
 
     def _run(self) -> None:
         weather = self.network.weather
@@ -137,13 +130,12 @@ class Simulation:
         for machine in self.machines.values():
             machine.start()
         self._await("a leader in the beginning", lambda: any(machine.leads for machine in self.machines.values()))
+        self.proxies.start()
         for client in self.clients:
             client.start()
-        end_s = self.world.now_s + self.trouble.lasts_s
         self.world.at(self.trouble.pause_s, "trouble", self._make_trouble)
         self.versions.start()
-        while self.world.now_s < end_s:
-            self.world.next()
+        self.let_pass(self.trouble.lasts_s)
         self._end_trouble()
         self._await("leader", self._has_leader)
         self._await("new feature level", lambda: self._has_leader() and self.versions.have_risen())
@@ -152,6 +144,10 @@ class Simulation:
         self._await("ready members", partial(self._are_ready, probes))
         self._await("equal members", self._settles)  # sessions may have ended meanwhile
         self._check_end()
+        if self.proxies.hosts:
+            self.proxies.change_upstream()
+            self._await("leader after the change of upstream", self._has_leader)
+            self._await("equal members after the change of upstream", self._settles)
         # Last, and by a chance of its own, so that the seeds that are kept still come to what they once found.
         chance = random.Random(f"{self.seed} freeze")
         if chance.random() < FREEZE_ODDS:
@@ -168,6 +164,11 @@ class Simulation:
             require(self.world.now_s < deadline_s, "L1", f"no {what} within {RECOVERY_S} s")
             for _ in range(20):
                 self.world.next()
+
+    def let_pass(self, lasts_s: float, until: Callable[[], object] = lambda: False) -> None:
+        end_s = self.world.now_s + lasts_s
+        while self.world.now_s < end_s and not until():
+            self.world.next()
 
     def next_place(self) -> int:
         """The next place in the order of all that clients see."""
@@ -186,7 +187,8 @@ class Simulation:
         if number not in self._configs:
             roles = dict(self._tables.get(number, self._founding))
             roles.setdefault(number, "voter")
-            self._configs[number] = member_config(number, roles, self.directory, self.trouble)
+            backlog_bytes = self.proxies.backlog_bytes
+            self._configs[number] = member_config(number, roles, self.directory, self.trouble, backlog_bytes)
         return self._configs[number]
 
     def _machine(self, number: int) -> Machine:
@@ -194,6 +196,19 @@ class Simulation:
         machine.rate = self.chance.uniform(1 / self.trouble.skew, 1.0)
         machine.disk.write_s = self.trouble.write_s
         return machine
+
+    @property
+    def servers(self) -> list[Server]:
+        """Members and proxies, whether they run or not."""
+        return [*self.machines.values(), *self.proxies.hosts.values()]
+
+    def some_server(self, chance: random.Random, will_do: Callable[[Server], bool]) -> Server | None:
+        """Where a client goes next: more often to a proxy than to a member."""
+        servers = [each for each in (*self.servers, *self.proxies.hosts.values()) if will_do(each)]
+        return chance.choice(servers) if servers else None
+
+    def proxy_began(self, host: ProxyHost) -> None:
+        """Called by the process of a proxy, before that starts."""
 
     def _running(self) -> list[Machine]:
         return [machine for machine in self.machines.values() if machine.has_entered]
@@ -219,38 +234,39 @@ class Simulation:
 
     # ---- clients
 
-    def line(self, machine: Machine, frame: Callable[[bytes], None], closed: Callable[[], None]) -> Line:
-        """A new connection of a client to the member that runs on this machine."""
+    def line(self, machine: Server, frame: Callable[[bytes], None], closed: Callable[[], None]) -> Line:
+        """A new connection of a client to the member or proxy that runs on this machine."""
         assert machine.process is not None
         self._line_count += 1
         connection = NumberedConnection(machine.member, self._line_count)
         line = Line(self.world, machine.process, connection, machine.number, self._line_count, frame, closed)
         line.touched = partial(self._touched, line)
+        if isinstance(machine, ProxyHost):
+            line.closing = partial(self.proxies.witness.closes, machine, line)
         line.stalled_until_s = self._unreachable_until_s
-        self._lines[line] = self._line_count
+        self.lines[line] = self._line_count
         return line
 
     def _touched(self, line: Line) -> None:
         if line.connection.live is not None:
             self.sessions.touched(line.connection.session_id, line.machine_number)
 
-    def clients_of(self, number: int, process: object, is_heard: bool) -> None:
+    def clients_of(self, number: int, process: Process, is_heard: bool) -> None:
         """A process ended, and the connections to it with it."""
-        for line in list(self._lines):
+        self.proxies.process_ended(process, is_heard)
+        for line in list(self.lines):
             if line.process is process:
                 line.end(is_heard)
-                del self._lines[line]
+                del self.lines[line]
 
     def attached(self, client: Client, line: Line) -> None:
         """A client has its session on this connection."""
-        hold = client.session_id, line.connection.attach
-        require(hold not in self._sent, "X1", f"two connections have session {hold[0]:x} under attach {hold[1]}")
-        self._sent[hold] = self._sent_of_line[line] = Sent()
+        self._order.attached(client.session_id, line)
         self.reached["attach"] += 1
 
     def sent(self, client: Client, call: Call) -> None:
         assert client.line is not None
-        self._sent_of_line[client.line].calls.append((client.writes_sent, call))
+        self._order.sent(client.line, client.writes_sent, call)
 
     def told_expired(self, client: Client) -> None:
         """A client is told that its session is gone, or about to be."""
@@ -269,7 +285,7 @@ class Simulation:
         assert step is not None
         session_id, _, _, error, body = step.result
         require(session_id == client.session_id, "X2", f"{call}, and that is a command of session {session_id:x}")
-        require(_asked(step) == call.record, "X2", f"{call}, and that was another command")
+        require(asked_in(step) == call.record, "X2", f"{call}, and that was another command")
         require((error, body) == (call.error, call.body), "X2", f"{call} with {call.body!r}: it was {error} {body!r}")
         require(call.zxid > call.floor, "R1", f"{call}, and {call.floor} had been seen before it began")
         self.visible = max(self.visible, call.zxid)
@@ -284,20 +300,8 @@ class Simulation:
             require(call.zxid >= call.floor, "R1", f"{call}, and {call.floor} had been seen before it began")
             self.visible = max(self.visible, call.zxid)
             self.reached["read"] += 1
-
-    def _admitted(self, zxid: int, step: Step) -> None:
-        """A command of a client takes effect: the next one that was sent, or those before it never will."""
-        session_id, attach, sequence, _, _ = step.result
-        sent = self._sent.get((session_id, attach), Sent())
-        for place in range(sent.admitted, len(sent.calls)):
-            ordinal, call = sent.calls[place]
-            if call.record == _asked(step):
-                last = self._last_ordinal.get(session_id, 0)
-                require(ordinal > last, "X1", f"{call} at {zxid}: write {ordinal} behind write {last}")
-                self._last_ordinal[session_id] = ordinal
-                sent.admitted = place + 1
-                return
-        require(False, "X1", f"nobody sent command {sequence} of attach {attach} of session {session_id:x} at {zxid}")
+            if call.began_alone:
+                self.sessions.leased(client.session_id, call.began_s + client.timeout_ms / 1000)
 
     def _session_ended(self, zxid: int, step: Step) -> None:
         self.sessions.ended(zxid, step)
@@ -306,7 +310,7 @@ class Simulation:
     # ---- trouble
 
     def _make_trouble(self) -> None:
-        if self._is_calm:
+        if self.is_calm:
             return
         self._trouble_cell()
         self.world.at(self.chance.expovariate(1 / self.trouble.pause_s), "trouble", self._make_trouble)
@@ -395,7 +399,7 @@ class Simulation:
         self.reached["freeze"] += 1
         self.world.note("the host freezes")
         self._unreachable_until_s = self.world.now_s + lasts_s + unheard_s
-        for line in self._lines:
+        for line in self.lines:
             line.stalled_until_s = max(line.stalled_until_s, self._unreachable_until_s)
         self._pause_all(lasts_s)
         while self.world.now_s < self._unreachable_until_s:
@@ -504,13 +508,14 @@ class Simulation:
 
     def _end_trouble(self) -> None:
         self.world.note("the trouble ends")
-        self._is_calm = True
+        self.is_calm = True
         weather = self.network.weather
         weather.late = weather.repeat = weather.no_room = 0.0
         self._heal()
         self.disk_faults.mend()
         self._resume_all()
         self.versions.finish()
+        self.proxies.end_trouble()
         for machine in self.machines.values():
             machine.disk.fails = False
             if not machine.runs:
@@ -536,6 +541,7 @@ class Simulation:
             and all(machine.has_entered and not machine.replica.outstanding for machine in running)
             and len({(machine.replica.applied_index, machine.replica.last_index) for machine in running}) == 1
             and all(machine.replica.applied_index == machine.replica.last_index for machine in running)
+            and self.proxies.have_caught_up(running[0])
         )
 
     def _are_ready(self, probes: Probes) -> bool:
@@ -558,12 +564,14 @@ class Simulation:
         for machine in self.machines.values():
             if not machine.runs and machine.number not in self._removed:
                 machine.start()
+        self.proxies.tidy()
 
     def _check_end(self) -> None:
         trees = [machine.tree for machine in self.machines.values() if machine.runs]
         oldest = max(tree.history.oldest for tree in trees)  # each drops its history in its own time
         states = [state(tree, oldest) for tree in trees]
         require(all(each == states[0] for each in states), "S5", "members that have applied the same differ")
+        self.proxies.check_end(self._running()[0])
         for path in REGISTERS:
             require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
         self.reached["commands"] += len(self.reference.steps)
@@ -571,15 +579,6 @@ class Simulation:
 
 
 _SEQUENTIAL = (CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL)
-
-
-def _asked(step: Step) -> bytes:
-    """The record that a client sent."""
-    if step.op == DECIDED_RECONFIG:
-        command = original(step.command)
-        identities_bytes: int = HEAD.unpack_from(command)[5]
-        return command[HEAD_BYTES + identities_bytes :]
-    return step.record
 
 
 def run(seed: int, show: bool = False) -> Simulation:

@@ -1,5 +1,7 @@
 """Watch streams of the native API in a simulated cell: clients that follow all changes, whatever becomes of members.
 
+In a run with proxies they use those too, and other clients take a lock through the API.
+
 To see one run:   python -m tests.simulation.streams SEED
 To try many:      python -m tests.simulation.streams SEED COUNT
 """
@@ -22,7 +24,9 @@ from unittest.mock import Mock
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
+from tests.simulation.api_holders import Holder, Routes
 from tests.simulation.machine import Machine, quick_directory
+from tests.simulation.proxies import Server
 from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
@@ -40,6 +44,8 @@ from znoded.tree.acl import SUPER
 from znoded.tree.history.history import Change
 
 WATCHERS = 4
+#: In the runs with proxies.
+HOLDERS = 2
 #: What a stream may end with: its client goes on elsewhere.
 PASSING = {"not_leader", "stopping", "busy", "slow_reader"}
 LOOK_S = 0.1
@@ -55,18 +61,11 @@ Told = tuple[int, tuple[tuple[str, str], ...]]
 class StreamMachine(Machine):
     """A machine whose member has streams."""
 
-    feed: Feed | None = None
+    simulation: StreamSimulation
 
     def _run(self, process: Process) -> None:
         super()._run(process)
-        self.tree.history.block_changes = BLOCK_CHANGES
-        # Without the session in which the API writes: nobody writes by it here.
-        backend = Backend(self.member, self.member._reactor)
-        backend.waiting.start()
-        self.feed = Feed(
-            backend, Unread(self.member._reactor, self.member.limits.api_unread_bytes, lambda _count: None)
-        )
-        self.feed.start()
+        self.simulation.serve_api(self)
 
 
 class Connection:
@@ -139,9 +138,9 @@ class Watcher:
 
     def _ask(self, question: Callable[[Feed], Coroutine[Any, Any, None]]) -> None:
         """Ask something of any member, beside the stream."""
-        machine = self.chance.choice(list(self.simulation.machines.values()))
-        assert isinstance(machine, StreamMachine)
-        if machine.serves and machine.has_entered and machine.process and (feed := machine.feed):
+        machine = self.chance.choice(self.simulation.servers)
+        if machine.serves and machine.has_entered and machine.process:
+            feed = self.simulation.feeds[machine.number]
             machine.process.run(lambda: Deferred.fromCoroutine(question(feed)).addErrback(self._failed, None))
 
     async def _read_the_past(self, feed: Feed) -> None:
@@ -178,22 +177,18 @@ class Watcher:
                 connection.process.run(connection.stream.resumed)
 
     def _connect(self) -> None:
-        machines = [machine for machine in self.simulation.machines.values() if machine.serves and machine.has_entered]
-        if not machines:
+        machine = self.simulation.some_server(self.chance, lambda each: each.serves and each.has_entered)
+        if machine is None:
             return
-        machine = self.chance.choice(machines)
-        assert isinstance(machine, StreamMachine)
         assert machine.process is not None
         self.connection = Connection(self, machine.process)
-        machine.process.run(partial(self._begin, machine, self.connection))
+        machine.process.run(partial(self._begin, self.simulation.feeds[machine.number], self.connection))
 
-    def _begin(self, machine: StreamMachine, connection: Connection) -> None:
-        opening: Deferred[Any] = Deferred.fromCoroutine(self._open(machine, connection))
+    def _begin(self, feed: Feed, connection: Connection) -> None:
+        opening: Deferred[Any] = Deferred.fromCoroutine(self._open(feed, connection))
         opening.addErrback(self._failed, connection)
 
-    async def _open(self, machine: StreamMachine, connection: Connection) -> None:
-        feed = machine.feed
-        assert feed is not None
+    async def _open(self, feed: Feed, connection: Connection) -> None:
         after = self.after
         await feed.backend.fresh()
         if self.connection is not connection or connection.is_broken:
@@ -246,11 +241,26 @@ class StreamSimulation(Simulation):
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)
         self.watchers = [Watcher(self, number) for number in range(WATCHERS)]
+        #: By the number of the member or proxy, of its last process.
+        self.feeds: dict[int, Feed] = {}
+        self.routes: dict[int, Routes] = {}
+        self.holders = [Holder(self, number) for number in range(HOLDERS if self.proxies.hosts else 0)]
+        self.last_token = 0
 
-    @property
-    def is_calm(self) -> bool:
-        """Trouble is over."""
-        return self._is_calm
+    def serve_api(self, server: Server) -> None:
+        """Called by the process of a member or proxy that has just begun."""
+        member = server.member
+        server.tree.history.block_changes = BLOCK_CHANGES
+        backend = Backend(member, member._reactor)
+        if self.holders:
+            backend.start()
+        else:
+            backend.waiting.start()  # without the session in which the API writes
+        feed = Feed(backend, Unread(member._reactor, member.limits.api_unread_bytes, lambda _count: None))
+        feed.start()
+        self.feeds[server.number], self.routes[server.number] = feed, Routes(backend)
+
+    proxy_began = serve_api
 
     def config_of(self, number: int) -> Config:
         config = super().config_of(number)

@@ -16,7 +16,6 @@ from __future__ import annotations
 import random
 import secrets
 import tempfile
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
@@ -54,6 +53,7 @@ PZXID_BYTES = 8
 
 class MigrationSimulation(Simulation):
     module = "tests.simulation.migration"
+    may_have_proxies = False
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)
@@ -102,17 +102,12 @@ class MigrationSimulation(Simulation):
             self.let_pass(0.5)
             for machine in self.machines.values():
                 machine.start()
-            self._is_calm = True
+            self.is_calm = True
             Operator(self).migrate()
             self.calm_down()
             self._await("leader", self._has_leader)
             self._await("equal members", self._settles)
             self._check_end()
-
-    def let_pass(self, lasts_s: float, until: Callable[[], object] = lambda: False) -> None:
-        end_s = self.world.now_s + lasts_s
-        while self.world.now_s < end_s and not until():
-            self.world.next()
 
     def _tidy(self) -> None:
         for machine in self.machines.values():
@@ -122,23 +117,23 @@ class MigrationSimulation(Simulation):
     # ---- trouble
 
     def begin_trouble(self) -> None:
-        if self.has_trouble and self._is_calm:
+        if self.has_trouble and self.is_calm:
             weather, trouble = self.network.weather, self.trouble
             weather.late, weather.repeat, weather.no_room = trouble.late, trouble.repeat, trouble.no_room
-            self._is_calm = False
+            self.is_calm = False
             self._troubles += 1
             self._go_on_troubling(self._troubles)
 
     def _go_on_troubling(self, number: int) -> None:
         """One chain of events for each time of trouble."""
-        if number == self._troubles and not self._is_calm:
+        if number == self._troubles and not self.is_calm:
             self.strike()
             pause_s = self.chance.expovariate(1 / self.trouble.pause_s + 1 / ZOOKEEPER_TROUBLE_S)
             self.world.at(pause_s, "trouble", lambda: self._go_on_troubling(number))
 
     def strike(self) -> None:
         """One piece of trouble, at either side."""
-        if self._is_calm:
+        if self.is_calm:
             return
         if self.world.odds(self.trouble.pause_s / (self.trouble.pause_s + ZOOKEEPER_TROUBLE_S)):
             self._trouble_zookeeper()
@@ -162,14 +157,14 @@ class MigrationSimulation(Simulation):
             ensemble.cut_off.clear()
 
     def calm_down(self) -> None:
-        if not self._is_calm:
+        if not self.is_calm:
             self._end_trouble()
             self.ensemble.cut_off.clear()
 
     def clients_of(self, number: int, process: object, is_heard: bool) -> None:
         super().clients_of(number, process, is_heard)
         self.ensemble.process_ended(process, is_heard)
-        if not self._is_calm:
+        if not self.is_calm:
             self.reached[f"a member ends in phase {self.phase and self.phase.name}"] += 1
 
     # ---- what members have

@@ -1,0 +1,229 @@
+"""The proxies of a simulated run, and what goes wrong with them. All of it is drawn from a chance of its own."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from tests.simulation.machine import Machine
+from tests.simulation.pipes import Direction
+from tests.simulation.proxy_host import ProxyHost
+from tests.simulation.proxy_witness import ProxyWitness
+from tests.simulation.world import Process
+from tests.tree.test_checkpoint_tables import state
+from tests.zab_raft.core.history import require
+from znoded.feature_level import CURRENT
+
+if TYPE_CHECKING:
+    from tests.simulation.simulation import Simulation
+
+#: The share of seeds with proxies.
+PROXY_ODDS = 1 / 3
+#: With this one, no seed has proxies that had failed before proxies were simulated: those runs stay as they were.
+SALT = 14504
+#: Members have lower numbers.
+FIRST_PROXY = 21
+WHOLE_BACKLOG_BYTES = 32 << 20
+#: A client with this timeout has to keep its connection while its proxy finds that the upstream is cut off.
+PATIENT_MS = 3000
+#: So long a cell has to be calm for a change of upstream to be the only trouble.
+CALM_S = 0.3
+
+Server = Machine | ProxyHost
+
+
+def has_proxies(seed: int) -> bool:
+    return random.Random(f"{seed} proxies {SALT}").random() < PROXY_ODDS
+
+
+class Proxies:
+    """One to three proxies, or none. Each follows the members, or other proxies, or any of both."""
+
+    def __init__(self, simulation: Simulation, is_wanted: bool) -> None:
+        self.simulation = simulation
+        self.chance = chance = random.Random(f"{simulation.seed} proxies")
+        self.witness = ProxyWitness(self)
+        self.hosts: dict[int, ProxyHost] = {}
+        #: Of members and proxies.
+        self.backlog_bytes = WHOLE_BACKLOG_BYTES
+        #: How much a proxy has its upstream propose at a time.
+        self.window_bytes = chance.choice((8 << 20, 8 << 20, 200))
+        self._pause_s = chance.choice((0.25, 0.7))
+        kinds = (self._kill, self._stop, self._pause, self._set_clock, self._slow_down, self._cut, self._break_off)
+        self._weights: dict[Callable[[ProxyHost], None], int] = {kind: chance.choice((0, 1, 3)) for kind in kinds}
+        self._weights[self._mend] = 1 + sum(self._weights.values()) // 2
+        if not is_wanted:
+            return
+        self.backlog_bytes = chance.choice((WHOLE_BACKLOG_BYTES, WHOLE_BACKLOG_BYTES, 3000, 500))
+        trouble = simulation.trouble
+        # With those that may join, as an operator would keep the list.
+        members = list(range(1, trouble.members + (2 if trouble.change else trouble.learners) + 1))
+        for number in range(FIRST_PROXY, FIRST_PROXY + chance.choice((1, 1, 2, 2, 3))):
+            others = list(self.hosts)
+            self.hosts[number] = ProxyHost(self, number, chance.choice((members, others, members + others)) or members)
+
+    @property
+    def keeps_all(self) -> bool:
+        """No backlog drops a command."""
+        return self.backlog_bytes == WHOLE_BACKLOG_BYTES
+
+    def server(self, number: int) -> Server:
+        return self.hosts[number] if number in self.hosts else self.simulation.machines[number]
+
+    def acceptor_at(self, number: int) -> Server | None:
+        """Who takes proxies at the address with this number. Older releases do not."""
+        machine = self.simulation.machines.get(number)
+        if machine is None:
+            return self.hosts.get(number)
+        return machine if machine.has_entered and machine.level == CURRENT else None
+
+    def process_ended(self, process: Process, is_heard: bool) -> None:
+        for host in self.hosts.values():
+            for pipe in host.pipes:
+                pipe.process_ended(process, is_heard)
+
+    def sound_since(self, host: ProxyHost) -> tuple[Machine, float] | None:
+        """The member that a proxy's reports reach, and since when nothing has been in their way."""
+        pipe = host.pipe
+        if pipe is None or not host.serves or host.is_impaired(pipe.upstream):
+            return None
+        if not all(end.is_open for end in pipe.ends):
+            return None
+        since_s = max(host.trouble_s, host.follows_since_s, pipe.late_until_s)
+        server = self.server(pipe.upstream)
+        if isinstance(server, Machine):
+            return server, since_s
+        above = self.sound_since(server)
+        return above and (above[0], max(above[1], since_s))
+
+    # ---- trouble
+
+    def start(self) -> None:
+        if self.hosts:
+            self.tidy()
+            self.witness.look()
+            self.simulation.world.at(self._pause_s, "a proxy's trouble", self._make_trouble)
+
+    def _make_trouble(self) -> None:
+        if self.simulation.is_calm:
+            return
+        (kind,) = self.chance.choices(list(self._weights), list(self._weights.values()))
+        kind(self.chance.choice(list(self.hosts.values())))
+        self.simulation.world.at(self.chance.expovariate(1 / self._pause_s), "a proxy's trouble", self._make_trouble)
+
+    def _kill(self, host: ProxyHost) -> None:
+        self.simulation.reached["proxy killed"] += host.runs
+        host.end(is_heard=self.chance.random() < 0.7)
+        if self.chance.random() < 0.5:
+            host.start()
+
+    def _stop(self, host: ProxyHost) -> None:
+        if host.serves and not host.is_stopping:
+            self.simulation.reached["proxy drained"] += 1
+            host.stop()
+
+    def _pause(self, host: ProxyHost) -> None:
+        self.simulation.reached["proxy paused"] += host.serves
+        host.pause()
+
+    def _set_clock(self, host: ProxyHost) -> None:
+        host.wall_offset_s = self.chance.choice((-3600.0, -0.5, 0.0, 3600.0))
+        if host.process is not None:
+            host.process.wall_offset_s = host.wall_offset_s
+
+    def _directions(self, host: ProxyHost) -> tuple[Direction, ...]:
+        return self.chance.choice(((host.up,), (host.down,), (host.up, host.down)))
+
+    def _slow_down(self, host: ProxyHost) -> None:
+        self.simulation.reached["proxy slowed"] += 1
+        for direction in self._directions(host):
+            if self.chance.random() < 0.5:
+                direction.delay_s = self.chance.choice((0.02, 0.1, 0.3, 1.0))
+            else:
+                direction.bytes_per_s = self.chance.choice((1_000, 5_000, 20_000))
+        host.note(f"is slowed: up {host.up}, down {host.down}")
+
+    def _cut(self, host: ProxyHost) -> None:
+        self.simulation.reached["proxy cut off"] += 1
+        upstreams = [host.pipe.upstream] if host.pipe and self.chance.random() < 0.6 else host.upstreams
+        for direction in self._directions(host):
+            direction.cuts.update(upstreams)
+        host.note(f"is cut off: up {host.up}, down {host.down}")
+
+    def _break_off(self, host: ProxyHost) -> None:
+        if host.pipe is not None:
+            host.note("loses its connection")
+            host.pipe.break_off()
+
+    def _mend(self, host: ProxyHost) -> None:
+        host.heal()
+        host.resume()
+        if not host.runs:
+            host.start()
+
+    # ---- the end
+
+    def end_trouble(self) -> None:
+        for host in self.hosts.values():
+            self._mend(host)
+
+    def tidy(self) -> None:
+        """All proxies run."""
+        for host in self.hosts.values():
+            if not host.runs:
+                host.start()
+
+    def have_caught_up(self, machine: Machine) -> bool:
+        return all(
+            host.serves
+            and not host.member.upstream.fault
+            and not host.member.outstanding
+            and host.tree.zxid == machine.tree.zxid
+            for host in self.hosts.values()
+        )
+
+    def check_end(self, machine: Machine) -> None:
+        """They have caught up with this member."""
+        for host in self.hosts.values():
+            oldest = max(host.tree.history.oldest, machine.tree.history.oldest)
+            is_same = state(host.tree, oldest) == state(machine.tree, oldest)
+            require(is_same, "P1", f"proxy {host.number} has caught up, and differs from member {machine.number}")
+            self.simulation.reached["change of upstream"] += host.member.upstream.changes
+            self.simulation.reached["chain"] += host.pipe is not None and host.pipe.upstream in self.hosts
+
+    def change_upstream(self) -> None:
+        """In a calm cell with busy clients, a proxy loses its upstream: no connection at any proxy closes (P2)."""
+        simulation = self.simulation
+        host = self.chance.choice(list(self.hosts.values()))
+        simulation.is_quiet = False
+        simulation.let_pass(CALM_S)
+        if host.pipe is None:
+            return
+        others = [self.acceptor_at(number) for number in host.upstreams if number != host.pipe.upstream]
+        is_cut = any(each and each.serves for each in others) and self.chance.random() < 0.5
+        lines = [
+            client.line
+            for client in simulation.clients
+            if client.line is not None and client.is_connected and client.line.machine_number in self.hosts
+            if client.timeout_ms >= PATIENT_MS or not is_cut
+        ]
+        changes = host.member.upstream.changes
+        snapshots = simulation.reached["proxy snapshot"]
+        if is_cut:
+            self.chance.choice((host.up, host.down)).cuts.add(host.pipe.upstream)
+            host.note("is cut off from its upstream")
+        else:
+            self._break_off(host)
+        upstream = host.member.upstream
+        simulation._await("new upstream", lambda: upstream.changes > changes and not upstream.fault)
+        simulation.let_pass(CALM_S)
+        if simulation.reached["proxy snapshot"] == snapshots:
+            for line in lines:
+                require(
+                    line not in self.witness.dismissed,
+                    "P2",
+                    f"proxy {line.machine_number} sent a client away at a change",
+                )
+            simulation.reached["connection kept at a change"] += len(lines)
+        host.heal()

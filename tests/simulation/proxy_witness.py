@@ -1,0 +1,82 @@
+"""What has to hold for proxies, beside all that holds for members:
+
+P1  a proxy never finds its copy wrong, and one that has caught up has the members' tree
+P2  it closes a client's connection only for a documented reason, and a change of its upstream is none
+P3  it loads a snapshot only if its upstream's backlog does not reach back far enough
+P4  one that lags or is cut off sends each client away after half of its session timeout
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import TYPE_CHECKING
+
+from tests.simulation.line import Line
+from tests.simulation.trouble import ELECTION_MS, TICK_MS
+from tests.zab_raft.core.history import require
+from znoded.server.session_reports import report_interval_ms
+
+if TYPE_CHECKING:
+    from tests.simulation.proxies import Proxies
+    from tests.simulation.proxy_host import ProxyHost
+
+#: A proxy looks at its clients once in a report interval; this is that, and a little more.
+LOOK_S = 1.5 * report_interval_ms(TICK_MS) / 1000
+
+
+class ProxyWitness:
+    """Checks P2 to P4."""
+
+    def __init__(self, proxies: Proxies) -> None:
+        self._proxies = proxies
+        self._simulation = proxies.simulation
+        self._world = proxies.simulation.world
+        #: The connections with a session at the last look.
+        self._open: set[Line] = set()
+        #: Those that a proxy closed while they had their session.
+        self.dismissed: set[Line] = set()
+
+    def closes(self, host: ProxyHost, line: Line) -> None:
+        """The proxy closes a client's connection."""
+        proxy, connection = host.member, line.connection
+        session = proxy.tree.sessions.get(connection.session_id)
+        if session is None or session.attach != connection.attach or line.is_given_up:
+            return
+        self.dismissed.add(line)
+        is_old = proxy.upstream.leader_silent_ms > session.timeout_ms / 2
+        has_reason = is_old or host.is_stopping or proxy.is_loading or proxy.turns_clients_away
+        require(has_reason, "P2", f"proxy {host.number} closes the connection of session {session.id:x}")
+        self._simulation.reached["client sent away for lag"] += is_old
+
+    def loads_snapshot(self, host: ProxyHost) -> None:
+        if not host.member.upstream.cluster_id or not host.tree.zxid:
+            return
+        self._simulation.reached["proxy snapshot"] += 1
+        server = self._proxies.server(host.pipe_of(host.member.upstream._link).upstream)
+        could_resume = self._proxies.keeps_all and server.member.feed.backlog._loaded.log_index <= host.tree.zxid
+        is_same_process = server.process is host.pipe_of(host.member.upstream._link).far.process
+        text = f"proxy {host.number} loads a snapshot, and {server.number} has all after zxid {host.tree.zxid}"
+        require(not (could_resume and is_same_process), "P3", text)
+
+    def look(self) -> None:
+        """From now on, regularly."""
+        before, self._open = self._open, set()
+        for line in self._simulation.lines:
+            host = self._proxies.hosts.get(line.machine_number)
+            live = line.connection.live
+            if host is None or live is None or line.connection.has_ended or line.is_closed:
+                continue
+            if host.serves and self._world.now_s - host.resumed_s > LOOK_S:
+                self._open.add(line)
+                most_s = (max(live.timeout_ms / 2, ELECTION_MS) / 1000 + LOOK_S) / host.rate
+                if line in before and (apart_s := self._apart_s(host)) > most_s:
+                    text = f"proxy {host.number} is {apart_s:.3f} s from its cluster"
+                    require(False, "P4", f"{text}, and keeps a client with a timeout of {live.timeout_ms} ms")
+        self._world.at(LOOK_S, "looks at proxies", self.look)
+
+    def _apart_s(self, host: ProxyHost) -> float:
+        """How long it has lacked a command that was applied elsewhere, or nothing of it has reached an upstream."""
+        applied = self._simulation.reference.applied_at
+        place = bisect_right(applied, (host.tree.zxid, float("inf")))
+        since_s = applied[place][1] if place < len(applied) else self._world.now_s
+        return self._world.now_s - min(since_s, host.heard_above_s)

@@ -1,0 +1,65 @@
+"""Each write takes effect at most once, and a session's writes in the order in which its client sent them (X1)."""
+
+from __future__ import annotations
+
+from tests.simulation.calls import Call
+from tests.simulation.line import Line
+from tests.simulation.reference import Step
+from tests.zab_raft.core.history import require
+from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES, TXN
+from znoded.tree.reconfig import original
+
+
+class Sent:
+    """The writes of one connection, in the order in which its client sent them."""
+
+    def __init__(self) -> None:
+        self.calls: list[tuple[int, Call]] = []
+        self.admitted = 0
+
+
+class WriteOrder:
+    """What each connection sent, and how much of it took effect."""
+
+    def __init__(self) -> None:
+        #: By session and attach.
+        self._sent: dict[tuple[int, int], Sent] = {}
+        self._sent_of_line: dict[Line, Sent] = {}
+        self._last_ordinal: dict[int, int] = {}
+        self._txns: set[tuple[int, int, int]] = set()
+
+    def attached(self, session_id: int, line: Line) -> None:
+        hold = session_id, line.connection.attach
+        require(hold not in self._sent, "X1", f"two connections have session {hold[0]:x} under attach {hold[1]}")
+        self._sent[hold] = self._sent_of_line[line] = Sent()
+
+    def sent(self, line: Line, ordinal: int, call: Call) -> None:
+        """`ordinal` counts the writes of the session."""
+        self._sent_of_line[line].calls.append((ordinal, call))
+
+    def admitted(self, zxid: int, step: Step) -> None:
+        """A command of a client takes effect: the next one that was sent, or those before it never will."""
+        session_id, attach, sequence, _, _ = step.result
+        if step.op == TXN:  # of the session in which the native API writes
+            require((session_id, attach, sequence) not in self._txns, "X1", f"a second copy of a txn at {zxid}")
+            self._txns.add((session_id, attach, sequence))
+            return
+        sent = self._sent.get((session_id, attach), Sent())
+        for place in range(sent.admitted, len(sent.calls)):
+            ordinal, call = sent.calls[place]
+            if call.record == asked_in(step):
+                last = self._last_ordinal.get(session_id, 0)
+                require(ordinal > last, "X1", f"{call} at {zxid}: write {ordinal} behind write {last}")
+                self._last_ordinal[session_id] = ordinal
+                sent.admitted = place + 1
+                return
+        require(False, "X1", f"nobody sent command {sequence} of attach {attach} of session {session_id:x} at {zxid}")
+
+
+def asked_in(step: Step) -> bytes:
+    """The record that a client sent."""
+    if step.op == DECIDED_RECONFIG:
+        command = original(step.command)
+        identities_bytes: int = HEAD.unpack_from(command)[5]
+        return command[HEAD_BYTES + identities_bytes :]
+    return step.record
