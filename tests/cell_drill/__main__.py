@@ -1,6 +1,7 @@
 """The drill for cells.
 
     python -m tests.cell_drill --kills 200 --pauses 50 --cuts 50     what happens to leaders
+    python -m tests.cell_drill --proxy-faults 100                    proxies die, pause, lag, are cut off and drain
     python -m tests.cell_drill --membership 5                        members join and leave, so many times around
     python -m tests.cell_drill --catch-up 1000000                    a member comes back, or anew, to so many znodes
 
@@ -16,11 +17,14 @@ import random
 import shutil
 import sys
 import tempfile
+from collections import Counter
+from itertools import cycle, islice
 from pathlib import Path
 
 from tests.cell_drill.catch_up import drill_catch_up
 from tests.cell_drill.leaders import drill_leaders
 from tests.cell_drill.membership import drill_membership
+from tests.cell_drill.proxy_faults import PROXY_FAULTS
 
 
 def main() -> None:
@@ -28,6 +32,7 @@ def main() -> None:
     parser.add_argument("--kills", type=int, default=0, help="how often the leader is killed")
     parser.add_argument("--pauses", type=int, default=0, help="how often the leader is stopped for 5 s")
     parser.add_argument("--cuts", type=int, default=0, help="how often the leader is cut off from the others")
+    parser.add_argument("--proxy-faults", type=int, default=0, help="how many faults hit a proxy, each kind in turn")
     parser.add_argument("--membership", type=int, default=0, help="how often members join and leave, all around")
     parser.add_argument("--catch-up", type=int, default=0, metavar="ZNODES", help="how much a wiped member has to get")
     parser.add_argument("--base-port", type=int, default=26_000, help="the drill takes some of the 500 ports from here")
@@ -38,6 +43,7 @@ def main() -> None:
     directory = Path(tempfile.mkdtemp(prefix="cell-drill-"))
     try:
         faults = {"kill": arguments.kills, "pause": arguments.pauses, "cut": arguments.cuts}
+        faults |= Counter(islice(cycle(PROXY_FAULTS), arguments.proxy_faults))
         if any(faults.values()):
             asyncio.run(drill_leaders(directory / "leaders", arguments.base_port, faults))
         if arguments.membership:

@@ -11,6 +11,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from tests.cell_drill.network import Network
+from tests.proxy_process import ProxyProcess
 from tests.server_process import POLL_INTERVAL_S, ServerProcess
 
 HOST = "127.0.0.1"
@@ -28,9 +29,49 @@ reconfig = true
 heartbeat_ms = 20
 election_ms = 200
 """
+PROXY_TOML = """[limits]
+connections_per_address = 0
+[client]
+drain_ms = 1000
+[proxy]
+"""
+#: Members have lower numbers.
+FIRST_PROXY = 11
 
 
-class Member(ServerProcess):
+class DrillProcess(ServerProcess):
+    """A member or a proxy."""
+
+    number: int
+
+    def wait_until_it_serves(self) -> None:
+        """Patiently: a start is no part of the drill, and the machine is busy. Raises RuntimeError."""
+        deadline_s = time.monotonic() + START_PATIENCE_S
+        while not self.serves():
+            if time.monotonic() > deadline_s:
+                raise RuntimeError(f"server {self.number} does not serve {START_PATIENCE_S:.0f} s after its start")
+            time.sleep(POLL_INTERVAL_S)
+
+    def pause(self) -> None:
+        os.kill(self.pid, signal.SIGSTOP)
+
+    def resume(self) -> None:
+        os.kill(self.pid, signal.SIGCONT)
+
+
+class Proxy(DrillProcess, ProxyProcess):
+    """One proxy. `relay_ports` lead to its upstreams, by their numbers, unless the network is cut."""
+
+    def __init__(self, directory: Path, number: int, base_port: int, upstreams: Collection[int]) -> None:
+        self.number = number
+        self.listen_port = base_port + 200 + number
+        self.relay_ports = {each: base_port + 400 + 20 * (number - FIRST_PROXY) + each for each in upstreams}
+        toml = f'{PROXY_TOML}listen = "tcp:{self.listen_port}:interface={HOST}"\n'
+        super().__init__(directory, [f"{HOST}:{port}" for port in self.relay_ports.values()], toml, base_port + number)
+        self.admin_port = base_port + 100 + number
+
+
+class Member(DrillProcess):
     """One member. Others reach it at `peer_port`, which leads to where it listens unless the network is cut."""
 
     def __init__(self, directory: Path, number: int, base_port: int, extra_toml: str, is_cuttable: bool) -> None:
@@ -55,20 +96,6 @@ class Member(ServerProcess):
         ]
         self._config_path.write_text(self._toml + "".join(tables))
 
-    def wait_until_it_serves(self) -> None:
-        """Patiently: a start is no part of the drill, and the machine is busy. Raises RuntimeError."""
-        deadline_s = time.monotonic() + START_PATIENCE_S
-        while not self.serves():
-            if time.monotonic() > deadline_s:
-                raise RuntimeError(f"member {self.number} does not serve {START_PATIENCE_S:.0f} s after its start")
-            time.sleep(POLL_INTERVAL_S)
-
-    def pause(self) -> None:
-        os.kill(self.pid, signal.SIGSTOP)
-
-    def resume(self) -> None:
-        os.kill(self.pid, signal.SIGCONT)
-
     def wipe(self) -> None:
         """Lose the disk."""
         shutil.rmtree(self.data_dir, ignore_errors=True)
@@ -77,7 +104,8 @@ class Member(ServerProcess):
 class DrillCell:
     """`size` members that begin as a cell of `founders`. To be used as an asynchronous context manager.
 
-    `extra_toml` goes on in their table `[cell]`. What cannot be cut has no proxies between its members.
+    `extra_toml` goes on in their table `[cell]`. What cannot be cut has no relays between its members. Each of
+    the `proxies` may follow any member, or an earlier proxy.
     """
 
     def __init__(
@@ -88,32 +116,45 @@ class DrillCell:
         founders: int = 3,
         extra_toml: str = "",
         is_cuttable: bool = True,
+        proxies: int = 0,
     ) -> None:
         numbers = range(1, size + 1)
         self.members = {
             number: Member(directory / f"member-{number}", number, base_port, extra_toml, is_cuttable)
             for number in numbers
         }
+        self.proxies: dict[int, Proxy] = {}
+        for number in range(FIRST_PROXY, FIRST_PROXY + proxies):
+            self.proxies[number] = Proxy(directory / f"proxy-{number}", number, base_port, [*numbers, *self.proxies])
         self.network = Network()
         self._founders = [self.members[number] for number in numbers[:founders]]
 
     @property
     def ports(self) -> list[int]:
-        """Where clients reach the members."""
-        return [member.port for member in self.members.values()]
+        """Where clients reach the members and the proxies."""
+        return [server.port for server in (*self.members.values(), *self.proxies.values())]
 
     @property
     def running(self) -> list[Member]:
         return [member for member in self.members.values() if member.runs]
+
+    @property
+    def running_servers(self) -> list[DrillProcess]:
+        """The members and the proxies that run."""
+        return [*self.running, *(proxy for proxy in self.proxies.values() if proxy.runs)]
 
     async def __aenter__(self) -> DrillCell:
         for member in self.members.values():
             if member.peer_port != member.listen_port:
                 await self.network.serve(member.number, member.peer_port, member.listen_port)
             member.configure(self._founders)
+        upstreams: dict[int, Member | Proxy] = {**self.members, **self.proxies}
+        for proxy in self.proxies.values():
+            for number, port in proxy.relay_ports.items():
+                await self.network.serve(number, port, upstreams[number].listen_port, proxy.number)
         try:
-            for member in self._founders:
-                member.launch()
+            for server in (*self._founders, *self.proxies.values()):
+                server.launch()
             await self.all_serve()
         except BaseException:
             self._end()
@@ -124,15 +165,15 @@ class DrillCell:
         self._end()
 
     def _end(self) -> None:
-        for member in self.running:
-            member.resume()
-            member.kill()
+        for server in self.running_servers:
+            server.resume()
+            server.kill()
         self.network.close()
 
     async def all_serve(self) -> None:
         """Return once all that run serve clients."""
-        for member in self.running:
-            await asyncio.to_thread(member.wait_until_it_serves)
+        for server in self.running_servers:
+            await asyncio.to_thread(server.wait_until_it_serves)
 
     async def leader(self) -> Member:
         """The member that leads, once there is one and nobody else thinks so."""

@@ -1,4 +1,4 @@
-"""The drill in which leaders are killed, paused and cut off, in any order."""
+"""The drill in which leaders and proxies are killed, paused and cut off, in any order."""
 
 from __future__ import annotations
 
@@ -13,17 +13,19 @@ from tests.cell_drill.cell import DrillCell
 from tests.cell_drill.faults import Fault, cut, kill, pause
 from tests.cell_drill.gaps import told
 from tests.cell_drill.load import Load, Result
+from tests.cell_drill.proxy_faults import PROXY_FAULTS
 
-FAULTS: dict[str, Fault] = {"kill": kill, "pause": pause, "cut": cut}
+FAULTS: dict[str, Fault] = {"kill": kill, "pause": pause, "cut": cut, **PROXY_FAULTS}
+PROXIES = 2
 
 
 async def drill_leaders(directory: Path, base_port: int, times: Mapping[str, int]) -> None:
-    """Each fault so many times, on a cell of three. Raises AssertionError when the cell fails."""
+    """Each fault so many times, on a cell of three with two proxies. Raises AssertionError when the cell fails."""
     names = [name for name, count in times.items() for _ in range(count)]
     random.shuffle(names)
     results: dict[str, list[Result]] = defaultdict(list)
     began_s = time.monotonic()
-    async with DrillCell(directory, base_port) as cell:
+    async with DrillCell(directory, base_port, proxies=PROXIES) as cell:
         load = Load(cell.ports)
         await load.start()
         for number, name in enumerate(names, 1):

@@ -53,7 +53,7 @@ class Result:
 
 
 class Load:
-    """All clients, spread over the members at `ports`. Every third is patient: it waits for a member that is paused."""
+    """All clients, spread over the servers at `ports`. Every third is patient: it waits for a server that is paused."""
 
     def __init__(self, ports: list[int]) -> None:
         self._ports = ports
@@ -164,10 +164,11 @@ class Load:
         await cell.all_serve()
         self._check_clients()
         await self._check_sessions(folder)
-        found, *others = await asyncio.gather(*(contents(member.port, folder) for member in cell.running))
-        for member, other in zip(cell.running[1:], others, strict=True):
+        servers = cell.running_servers
+        found, *others = await asyncio.gather(*(contents(server.port, folder) for server in servers))
+        for server, other in zip(servers[1:], others, strict=True):
             differing = [path for path in found.keys() | other.keys() if found.get(path) != other.get(path)]
-            assert not differing, f"members {cell.running[0].number} and {member.number} differ in {differing[:5]}"
+            assert not differing, f"servers {servers[0].number} and {server.number} differ in {differing[:5]}"
         operations = sum(register.check(*data_of(found[register.path])) for register in registers)
         for pipeline in self._pipelines:
             names = list(_below(pipeline.folder, found))

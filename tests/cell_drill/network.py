@@ -1,4 +1,4 @@
-"""The network between members, as proxies in front of their peer ports, so that the drill can cut it."""
+"""The network between members and proxies, as relays in front of the peer ports, so that the drill can impair it."""
 
 from __future__ import annotations
 
@@ -17,17 +17,26 @@ class Cut(Enum):
 
 
 class Network:
-    """One proxy for each member. Who dials is told by the first words of a connection, so that pairs can be cut."""
+    """One relay for each member. Who dials is told by the first words of a connection, so that pairs can be cut.
+
+    A proxy does not say who it is, and has relays of its own.
+    """
 
     def __init__(self) -> None:
         self._servers: list[asyncio.Server] = []
         self._cuts: dict[tuple[int, int], Cut] = {}
         self._links: set[_Link] = set()
+        self.delays_s: dict[tuple[int, int], float] = {}
 
-    async def serve(self, member: int, port: int, behind_port: int) -> None:
-        """Listen on `port` for what is to reach `member` at `behind_port`."""
+    async def serve(self, member: int, port: int, behind_port: int, source: int = 0) -> None:
+        """Listen on `port` for what is to reach `member` at `behind_port`; from `source`, if that is given."""
         loop = asyncio.get_running_loop()
-        self._servers.append(await loop.create_server(lambda: _Link(self, member, behind_port).near, "127.0.0.1", port))
+        server = await loop.create_server(lambda: _Link(self, source, member, behind_port).near, "127.0.0.1", port)
+        self._servers.append(server)
+
+    def slow_down(self, pairs: list[tuple[int, int]], delay_s: float) -> None:
+        """Delay the bytes from the first of each pair to the second, and carry at most one read in that time."""
+        self.delays_s.update(dict.fromkeys(pairs, delay_s))
 
     def cut(self, pairs: list[tuple[int, int]], how: Cut) -> None:
         """Cut what the first member of each pair sends to the second."""
@@ -37,6 +46,7 @@ class Network:
     def heal(self) -> None:
         """Let everything through; what was held on the way arrives, as TCP sends it again."""
         self._cuts.clear()
+        self.delays_s.clear()
         self._enforce()
 
     def close(self) -> None:
@@ -60,19 +70,24 @@ class Network:
 
 
 class _Link:
-    """One connection through a proxy: `near` is the dialler's end, `far` leads to the member behind."""
+    """One connection through a relay: `near` is the dialler's end, `far` leads to the member behind."""
 
-    def __init__(self, network: Network, target: int, port: int) -> None:
+    def __init__(self, network: Network, source: int, target: int, port: int) -> None:
         self.near = _End(self)
         self.far = _End(self)
         self.is_silent = False
         self._network = network
-        self._source = 0
+        self._source = source
         self._target = target
         self._port = port
         self._hello = b""
         self._handshake: asyncio.Task[None] | None = None
         network.begun(self)
+
+    def delay_s(self, end: _End) -> float:
+        """How long the bytes wait that were read at this end."""
+        pair = (self._source, self._target) if end is self.near else (self._target, self._source)
+        return self._network.delays_s.get(pair, 0.0)
 
     def received(self, end: _End, data: bytes) -> None:
         if end is self.far:
@@ -85,12 +100,12 @@ class _Link:
 
     def _greeted(self) -> None:
         """The dialler says who it is before it is connected to anybody."""
-        if self._source or len(self._hello) < 4:
+        if len(self._hello) < 4:
             return
         (length,) = struct.unpack_from(">i", self._hello)
         if len(self._hello) < 4 + length:
             return
-        self._source = Hello.decode(self._hello[4 : 4 + length]).identity.number
+        self._source = self._source or Hello.decode(self._hello[4 : 4 + length]).identity.number
         self.enforce()
 
     def enforce(self) -> None:
@@ -139,11 +154,11 @@ class _End(asyncio.Protocol):
     def __init__(self, link: _Link) -> None:
         self.transport: asyncio.Transport | None = None
         self.is_lost = False
-        self._is_full = False
+        self._is_full = self._is_delaying = False
         self._link = link
 
     def write(self, data: bytes) -> None:
-        if self.transport is not None:
+        if self.transport is not None and not self.transport.is_closing():
             self.transport.write(data)
 
     def close(self) -> None:
@@ -154,7 +169,7 @@ class _End(asyncio.Protocol):
         if self.transport is None or self.transport.is_closing():
             return
         other = self._link.far if self is self._link.near else self._link.near
-        if self._link.is_silent or other._is_full:
+        if self._link.is_silent or other._is_full or self._is_delaying:
             self.transport.pause_reading()
         else:
             self.transport.resume_reading()
@@ -167,7 +182,17 @@ class _End(asyncio.Protocol):
         self.read_or_not()
 
     def data_received(self, data: bytes) -> None:
+        if delay_s := self._link.delay_s(self):
+            self._is_delaying = True
+            self.read_or_not()
+            asyncio.get_running_loop().call_later(delay_s, self._pass_on, data)
+        else:
+            self._link.received(self, data)
+
+    def _pass_on(self, data: bytes) -> None:
+        self._is_delaying = False
         self._link.received(self, data)
+        self.read_or_not()
 
     def pause_writing(self) -> None:
         self._set_full(True)
