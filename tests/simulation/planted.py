@@ -7,6 +7,7 @@ python -m tests.simulation.planted --seeds 100 [NAME ..]   in how many of so man
 from __future__ import annotations
 
 import argparse
+import itertools
 import struct
 import sys
 from collections.abc import Callable, Iterator
@@ -14,6 +15,8 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
+from tests.simulation.planted_in_proxies import IN_PROXIES, Plant
+from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation
 from znoded.net.wall_clock import wall_ms
@@ -38,9 +41,6 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.recovery import Recovery
 
 SEEDS_MOST = 200
-
-#: In a class or module, the attribute `name` becomes what the function makes of the original.
-Plant = tuple[Any, str, Callable[[Any], Any]]
 
 
 def _reads_without_the_gate() -> list[Plant]:
@@ -256,6 +256,7 @@ PLANTED: dict[str, Callable[[], list[Plant]]] = {
         _forwarded_commands_keep_their_time,
         _ttl_nodes_expire_by_the_wall_clock,
         _the_level_is_not_stored,
+        *IN_PROXIES,
     )
 }
 
@@ -267,6 +268,13 @@ def planted(name: str) -> Iterator[None]:
         for owner, attribute, change in PLANTED[name]():
             stack.enter_context(mock.patch.object(owner, attribute, change(getattr(owner, attribute))))
         yield
+
+
+def seeds_for(name: str, count: int) -> Iterator[int]:
+    """The first seeds that could find this bug."""
+    return itertools.islice(
+        (seed for seed in itertools.count() if PLANTED[name] not in IN_PROXIES or has_proxies(seed)), count
+    )
 
 
 def finds(seed: int) -> str:
@@ -288,7 +296,7 @@ def main() -> None:
     for name in arguments.names or PLANTED:
         found: list[tuple[int, str]] = []
         with planted(name):
-            for seed in range(arguments.seeds or SEEDS_MOST):
+            for seed in seeds_for(name, arguments.seeds or SEEDS_MOST):
                 if fault := finds(seed):
                     found.append((seed, fault))
                     if not arguments.seeds:

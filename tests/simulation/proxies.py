@@ -59,9 +59,12 @@ class Proxies:
         trouble = simulation.trouble
         # With those that may join, as an operator would keep the list.
         members = list(range(1, trouble.members + (2 if trouble.change else trouble.learners) + 1))
-        for number in range(FIRST_PROXY, FIRST_PROXY + chance.choice((1, 1, 2, 2, 3))):
-            others = list(self.hosts)
-            self.hosts[number] = ProxyHost(self, number, chance.choice((members, others, members + others)) or members)
+        numbers = list(range(FIRST_PROXY, FIRST_PROXY + chance.choice((1, 1, 2, 2, 3))))
+        for number in numbers:
+            earlier = list(self.hosts)
+            # The last is one list for all, with which a proxy can dial itself, or one that follows it.
+            upstreams = chance.choice((members, earlier, earlier, members + earlier, members + numbers))
+            self.hosts[number] = ProxyHost(self, number, upstreams or members)
 
     @property
     def keeps_all(self) -> bool:
@@ -83,10 +86,10 @@ class Proxies:
             for pipe in host.pipes:
                 pipe.process_ended(process, is_heard)
 
-    def sound_since(self, host: ProxyHost) -> tuple[Machine, float] | None:
+    def sound_since(self, host: ProxyHost, hops: int = 0) -> tuple[Machine, float] | None:
         """The member that a proxy's reports reach, and since when nothing has been in their way."""
         pipe = host.pipe
-        if pipe is None or not host.serves or host.is_impaired(pipe.upstream):
+        if pipe is None or hops > len(self.hosts) or not host.serves or host.is_impaired(pipe.upstream):
             return None
         if not all(end.is_open for end in pipe.ends):
             return None
@@ -94,7 +97,7 @@ class Proxies:
         server = self.server(pipe.upstream)
         if isinstance(server, Machine):
             return server, since_s
-        above = self.sound_since(server)
+        above = self.sound_since(server, hops + 1)
         return above and (above[0], max(above[1], since_s))
 
     # ---- trouble
@@ -201,7 +204,7 @@ class Proxies:
         if host.pipe is None:
             return
         others = [self.acceptor_at(number) for number in host.upstreams if number != host.pipe.upstream]
-        is_cut = any(each and each.serves for each in others) and self.chance.random() < 0.5
+        is_cut = any(isinstance(each, Machine) for each in others) and self.chance.random() < 0.5
         lines = [
             client.line
             for client in simulation.clients

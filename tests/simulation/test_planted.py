@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.planted import PLANTED, finds, planted
+from tests.simulation.planted import PLANTED, finds, planted, seeds_for
 
 #: Those that nearly every run meets, so that the test takes no time; and two that a few do.
 QUICK = [
@@ -18,11 +18,11 @@ SEEDS_MOST = 40
 @pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(seed) for seed in range(SEEDS_MOST))
+        assert any(finds(seed) for seed in seeds_for(name, SEEDS_MOST))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PLANTED.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(seed) for seed in range(10 * SEEDS_MOST))
+        assert any(finds(seed) for seed in seeds_for(name, 10 * SEEDS_MOST))

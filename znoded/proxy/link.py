@@ -58,10 +58,12 @@ class Link(PeerConnection):
         self.address = address
         self.welcome: Welcome | None = None
         self.welcomed_s = 0.0
+        #: When the handshake was done.
+        self.opened_s: float | None = None
         self.on_frame: Callable[[int, Reader], None] = _unexpected
         self._route = route
         self._events = events
-        self._has_proof = self._is_open = False
+        self._has_proof = False
         self._why = ""
 
     def connectionMade(self) -> None:
@@ -73,7 +75,7 @@ class Link(PeerConnection):
     def shake(self, payload: bytes) -> None:
         if self._has_proof:
             self._handshake.judged(payload)
-            self._is_open = True
+            self.opened_s = self._reactor.seconds()
             self.open(QUEUE_BYTES, wire.FRAME_BYTES_LIMIT, self._received)
             return
         try:
@@ -89,7 +91,7 @@ class Link(PeerConnection):
         self._why = reason
 
     def ended(self, by_other: bool, why: str) -> None:
-        if by_other and not self._is_open:
+        if by_other and self.opened_s is None:
             why = f"{HANDSHAKE_ENDED} ({why})"
         self._events.lost(self, self._why or why)
 

@@ -19,6 +19,8 @@ RETRY_S_LEAST = 0.05
 RETRY_S_MOST = 1.0
 #: An upstream that was welcome and not chosen is given up after this time.
 SPARE_S = 1.0
+#: One that confirms no read for this long is dialled anew: its name or its balancer may lead to a better one.
+WELCOME_S = 5.0
 #: The same reason is logged for an address once in this time.
 LOG_AGAIN_S = 60.0
 
@@ -62,6 +64,10 @@ class Search:
         for link in self.candidates:
             if now_s - link.welcomed_s > SPARE_S:
                 self.reject(link)
+        for link in list(self._links.values()):
+            if link.welcome is None and link.opened_s is not None and now_s - link.opened_s > WELCOME_S:
+                self.reject(link, f"it confirmed no read within {WELCOME_S:g} s; it may have no leader")
+                del self._retry[link.address]  # without a pause, so that the end of an election is seen at once
         for address in self._turns:
             if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
                 self._turns.remove(address)

@@ -1,0 +1,88 @@
+"""The bugs that `planted` plants in proxies and in the feed. Only seeds with proxies can find them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from znoded.proxy.copy import Copy
+from znoded.proxy.proposals import Proposals
+from znoded.proxy.proxy import Proxy
+from znoded.proxy.upstream import Upstream
+from znoded.server.feed.backlog import Backlog
+from znoded.server.feed.feed import Feed
+from znoded.server.front_end import FrontEnd
+
+#: In a class or module, the attribute `name` becomes what the function makes of the original.
+Plant = tuple[Any, str, Callable[[Any], Any]]
+
+
+def _nothing(_original: Any) -> Any:
+    return lambda *_arguments: None
+
+
+def _a_proxy_reads_without_confirmation() -> list[Plant]:
+    return [(Upstream, "confirm_reads", lambda _: lambda upstream, then: upstream._call_soon(lambda: then(True)))]
+
+
+def _a_proxy_does_not_report_again() -> list[Plant]:
+    return [(Proxy, "leader_reached", lambda _: lambda proxy: proxy.feed.reports_lost())]
+
+
+def _proxies_are_not_told_of_lost_reports() -> list[Plant]:
+    return [(Feed, "reports_lost", _nothing)]
+
+
+def _a_proxy_reports_no_sessions() -> list[Plant]:
+    return [(Upstream, "tell_leader", _nothing)]
+
+
+def _a_proxy_gives_proposals_once() -> list[Plant]:
+    return [(Proposals, "give_again", _nothing)]
+
+
+def _a_proxy_resumes_one_batch_late() -> list[Plant]:
+    def change(after: Any) -> Any:
+        return lambda backlog, position: (batches := after(backlog, position)) and batches[1:]
+
+    return [(Backlog, "after", change)]
+
+
+def _a_proxy_never_resumes() -> list[Plant]:
+    return [(Backlog, "after", _nothing)]
+
+
+def _a_proxy_drops_what_comes_during_a_snapshot() -> list[Plant]:
+    def change(committed: Any) -> Any:
+        return lambda copy, *batch: None if copy.awaits_snapshot else committed(copy, *batch)
+
+    return [(Copy, "committed", change)]
+
+
+def _a_lagging_proxy_keeps_its_clients() -> list[Plant]:
+    return [(Proxy, "_tick", lambda _: FrontEnd._tick)]
+
+
+def _a_proxy_closes_connections_at_a_change() -> list[Plant]:
+    def change(started: Any) -> Any:
+        def closing(upstream: Any) -> None:
+            started(upstream)
+            upstream._front.abort_clients(lambda _connection: True)
+
+        return closing
+
+    return [(Upstream, "_started", change)]
+
+
+IN_PROXIES = (
+    _a_proxy_reads_without_confirmation,
+    _a_proxy_does_not_report_again,
+    _proxies_are_not_told_of_lost_reports,
+    _a_proxy_reports_no_sessions,
+    _a_proxy_gives_proposals_once,
+    _a_proxy_resumes_one_batch_late,
+    _a_proxy_never_resumes,
+    _a_proxy_drops_what_comes_during_a_snapshot,
+    _a_lagging_proxy_keeps_its_clients,
+    _a_proxy_closes_connections_at_a_change,
+)
