@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 
 from tests.cell_drill.cell import DrillCell, Proxy
 from tests.cell_drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault
@@ -63,7 +64,7 @@ async def drain(cell: DrillCell) -> str:
     """SIGTERM, and a start when it has ended."""
     proxy = _some(cell)
     status = await asyncio.to_thread(proxy.stop)
-    assert status == 0, f"proxy {proxy.number} ended with status {status} at SIGTERM"
+    assert status == -signal.SIGTERM, f"proxy {proxy.number} ended with status {status} at SIGTERM"
     await asyncio.to_thread(proxy.start)
     return f"proxy {proxy.number} drained and started again"
 

@@ -121,7 +121,7 @@ class Holder:
         if isinstance(answer, str):
             return
         ends_s = sent_s + self._timeout_ms / 1000
-        self._simulation.sessions.leased(int(answer["id"], 16), ends_s)
+        self._simulation.sessions.leased(int(answer["id"], 16), sent_s, self._timeout_ms, answer["revision"])
         if secret == self._secret:
             self._lease_ends_s = max(self._lease_ends_s, ends_s)
 

@@ -272,9 +272,8 @@ def planted(name: str) -> Iterator[None]:
 
 def seeds_for(name: str, count: int) -> Iterator[int]:
     """The first seeds that could find this bug."""
-    return itertools.islice(
-        (seed for seed in itertools.count() if PLANTED[name] not in IN_PROXIES or has_proxies(seed)), count
-    )
+    needs_proxies = PLANTED[name] in IN_PROXIES
+    return itertools.islice((seed for seed in itertools.count() if has_proxies(seed) or not needs_proxies), count)
 
 
 def finds(seed: int) -> str:

@@ -37,10 +37,22 @@ class SessionWitness:
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
 
-    def leased(self, session_id: int, until_s: float) -> None:
-        """A linearizable read was answered: its client counts on a whole timeout from when it asked (X8)."""
+    def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
+        """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked (X8).
+
+        So the leader of that term must have heard of the session since, whether or not the client falls silent now.
+        """
+        simulation = self._simulation
+        until_s = asked_s + timeout_ms / 1000
         self._leased_until_s[session_id] = max(until_s, self._leased_until_s.get(session_id, 0.0))
         self._check_lease(session_id)
+        leader = simulation.leader()
+        if leader is None or leader.replica.term != simulation.reference.state(zxid).term:
+            return
+        if (live := leader.member.sessions.get(session_id)) is not None:
+            early_s = asked_s - live.heard_ms / 1000 / leader.rate
+            text = f"the leader last heard of session {session_id:x} {early_s:.3f} s before a read that is answered"
+            require(early_s < CLOCK_S, "X8", text)
 
     def _check_lease(self, session_id: int) -> None:
         if session_id in self._expired_s:

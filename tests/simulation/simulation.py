@@ -301,7 +301,7 @@ class Simulation:
             self.visible = max(self.visible, call.zxid)
             self.reached["read"] += 1
             if call.began_alone:
-                self.sessions.leased(client.session_id, call.began_s + client.timeout_ms / 1000)
+                self.sessions.leased(client.session_id, call.began_s, client.timeout_ms, call.zxid)
 
     def _session_ended(self, zxid: int, step: Step) -> None:
         self.sessions.ended(zxid, step)
