@@ -11,6 +11,7 @@ TOOLS := .cache/tools
 KILLS ?= 200
 PAUSES ?= 50
 CUTS ?= 50
+PROXY_FAULTS ?= 100
 SEEDS ?= 1000
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
@@ -57,8 +58,8 @@ crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 s
 	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS)
 
-drill: $(VENV)/installed-test ## a cell of three under load: KILLS=200 PAUSES=50 CUTS=50 of its leaders
-	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS)
+drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100
+	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS)
 
 sim: $(VENV)/installed-test ## simulated cells under trouble, cores and whole members; SEEDS=1000 says how many, new ones each time
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)

@@ -52,6 +52,7 @@ class Proxies:
         self._pause_s = chance.choice((0.25, 0.7))
         kinds = (self._kill, self._stop, self._pause, self._set_clock, self._slow_down, self._cut, self._break_off)
         self._weights: dict[Callable[[ProxyHost], None], int] = {kind: chance.choice((0, 1, 3)) for kind in kinds}
+        self._weights[self._break_above] = chance.choice((1, 3))
         self._weights[self._mend] = 1 + sum(self._weights.values()) // 2
         if not is_wanted:
             return
@@ -158,6 +159,12 @@ class Proxies:
         if host.pipe is not None:
             host.note("loses its connection")
             host.pipe.break_off()
+
+    def _break_above(self, host: ProxyHost) -> None:
+        """The member that it follows loses its connections to the others, and with them the proxy's reports."""
+        for link in self.simulation.network.links():
+            if host.pipe is not None and link.owner.number == host.pipe.upstream:
+                link.break_off()
 
     def _mend(self, host: ProxyHost) -> None:
         host.heal()

@@ -11,6 +11,7 @@ QUICK = [
     "reads-without-the-gate", "acknowledged-before-it-is-durable", "commands-of-an-old-attach-apply",
     "notified-behind-the-replies", "nothing-is-caught-up",
     "each-member-has-its-own-time", "no-grace-when-the-leader-changes", "a-paused-leader-goes-on-to-expire",
+    "a-proxy-reads-without-confirmation", "a-proxy-resumes-one-batch-late",
 ]  # fmt: skip
 SEEDS_MOST = 40
 

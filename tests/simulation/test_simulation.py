@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import run
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
 FRESH_SEEDS = int(os.environ.get("ZNODED_FRESH_SEEDS", "40"))
 #: Seeds that ever found something; they are run for ever.
 FAILED_ONCE = [int(line) for line in (Path(__file__).parent / "failed_seeds.txt").read_text().split()]
+BEFORE_PROXIES = 18
 
 
 @pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
@@ -37,12 +39,18 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "kill", "power cut", "stop", "pause", "suspend", "full disk", "failing disk", "checkpoint", "reconfig",
         "attach", "read", "expired", "session ended", "snapshot", "Forward", "Change", "TimeoutNow", "ReadRequest",
         "refused write", "freeze", "upgrade", "rollback", "level raised under load", "TTL node expired", "Digest",
-        "hung disk", "stall", "flipped checkpoint", "flipped log", "repair",
+        "hung disk", "stall", "flipped checkpoint", "flipped log", "repair", "proxy killed", "proxy drained",
+        "proxy paused", "proxy slowed", "proxy cut off", "proxy snapshot", "chain", "change of upstream",
+        "client sent away for lag", "connection kept at a change",
     }  # fmt: skip
     assert wanted <= reached.keys()
 
 
-@pytest.mark.parametrize("seed", [3, 16])
+def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:
+    assert not any(map(has_proxies, FAILED_ONCE[:BEFORE_PROXIES]))
+
+
+@pytest.mark.parametrize("seed", [3, 7, 16])  # the first two have proxies
 def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
     digests = {run(seed).world.digest.digest() for _ in range(2)}
     assert len(digests) == 1

@@ -37,7 +37,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     for seed in range(SEEDS, 2 * SEEDS):
         reached += run(seed).reached
     assert {"stream", "stream broken", "event told", "kill", "power cut", "snapshot", "pause"} <= reached.keys()
-    assert {"past read", "past compacted", "future_revision"} <= reached.keys()
+    assert {"past read", "past compacted", "future_revision", "API lock held", "proxy killed"} <= reached.keys()
 
 
 def skip_the_history(stream: WatchStream, group: Group) -> None:

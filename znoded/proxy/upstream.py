@@ -265,8 +265,8 @@ class Upstream:
             self._probe()
         since_s = reads.unanswered_since_s
         if not was_busy and not self._is_late and since_s is not None and now_s - since_s > self._election_s:
-            log.warn("upstream {address} has confirmed no read for {ms} ms", address=self.address, ms=self.lag_ms)
             self._become_late()
+            log.warn("upstream {address} has confirmed no read for {ms} ms", address=self.address, ms=self.lag_ms)
         if self._is_late and now_s - self._late_since_s > FAIL_READS_ELECTIONS * self._election_s:
             reads.fail_all()
         if self._wants_another:
