@@ -36,10 +36,13 @@ def names_defined_in(module):
     return set(re.findall(r"(?:def |class |self\.|^ *)(_\w+)(?:\(|: .*| =)", source, re.MULTILINE))
 
 
+def class_of(path, name):
+    return getattr(importlib.import_module(".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts)), name)
+
+
 def inherited_names(path, name):
     """The private names that a class of ours has from the libraries' classes."""
-    module = importlib.import_module(".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts))
-    bases = [base for base in getattr(module, name).__mro__ if base.__module__.startswith(("twisted.", "kazoo."))]
+    bases = [base for base in class_of(path, name).__mro__ if base.__module__.startswith(("twisted.", "kazoo."))]
     return {each for base in bases for each in re.findall(r"(?:def |self\.)(_\w+)", inspect.getsource(base))}
 
 
@@ -55,6 +58,11 @@ def uses(package):
             ours.add(node.id)
         elif isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
             ours |= {node.attr} if ast.unparse(node.value) in ("self", "cls") else set()
+    if not package.is_dir():  # the plugins' services have their base class in `daemon`
+        for node in trees[package].body:
+            if isinstance(node, ast.ClassDef):
+                bases = [base for base in class_of(package, node.name).__mro__ if ".daemon." in base.__module__]
+                ours |= {name for base in bases for name in names_defined_in(base.__module__)}
     found = set()
     for path, tree in trees.items():
         names = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)} - ours
