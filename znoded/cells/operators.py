@@ -72,8 +72,11 @@ class CellsOperators(OperatorListeners):
         cells = self._router.cells.items()
         return ByCell({name: zookeeper_metrics(cell.proxy.words.server, self._reactor) for name, cell in cells})
 
-    async def open_pages(self) -> None:
-        """The default cell's routes are also at the root, where the `znoded` command looks for them."""
+    async def open_pages(self, other_fault: Callable[[], str]) -> None:
+        """The default cell's routes are also at the root, where the `znoded` command looks for them.
+
+        `other_fault()` is why the process is not ready although its cells are; empty if it is.
+        """
         router = self._router
         accesses = {cell: _access(cell) for cell in router.cells.values()}
         folder = CellsFolder(router)
@@ -83,7 +86,7 @@ class CellsOperators(OperatorListeners):
         root = self._pages(router.default, accesses[router.default])
         root.putChild(b"", Redirect(f"cells/{router.default.name}/".encode()))
         root.putChild(b"cells", folder)
-        root.putChild(b"readyz", Readiness(router, self._reactor))
+        root.putChild(b"readyz", Readiness(router, self._reactor, other_fault))
         await self.open(root, CellLogins(router.default, accesses))
 
     def _pages(self, cell: Cell, access: OperatorAccess) -> Pages:
@@ -154,8 +157,9 @@ class Readiness(Resource):
 
     isLeaf = True
 
-    def __init__(self, router: Router, reactor: Any) -> None:
+    def __init__(self, router: Router, reactor: Any, other_fault: Callable[[], str]) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
+        self._other_fault = other_fault
         self._cells = router.cells
         self._reactor = reactor
         self._started_s = reactor.seconds()
@@ -174,6 +178,7 @@ class Readiness(Resource):
         return NOT_DONE_YET
 
     def _answer(self, request: Any, cells: list[Cell], faults: list[str], needs_all: bool) -> None:
+        faults = [fault or self._other_fault() for fault in faults]
         if needs_all:
             is_ready = not any(faults)
         else:

@@ -52,6 +52,7 @@ class CellsService(FrontEndService):
         config, reactor = self._config, self._reactor
         self._router = router = Router(config, reactor, lambda each: Proxy(each, reactor, self._own_keys))
         self._front_end = host = router.default.proxy
+        self._make_pool(*(cell.proxy for cell in router.cells.values()))
         if config.auth.kerberos:
             kerberos.prepare(config.auth.kerberos)
         if config.api.listen:
@@ -59,7 +60,8 @@ class CellsService(FrontEndService):
         sources: list[FigureSource] = [partial(garbage_figures, self._garbage)]
         sources += [self._shared.figures] if self._shared else []
         self._operators = CellsOperators(router, reactor, self._api_figures, *sources)
-        await self._operators.open_pages()
+        await self._operators.open_pages(self._workers_fault)
+        await self._start_workers()
         listening: Deferred[None] = Deferred()
         host.on_listening = partial(listening.callback, None)
         router.start()
@@ -108,6 +110,8 @@ class CellsService(FrontEndService):
         await self._close_ports()
         if self._api:
             await self._api.stop()
+        if self._pool:
+            await self._pool.stop()
         if self._router:
             await self._router.stop()
         if self._operators:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 from twisted.application.service import MultiService, Service
@@ -88,7 +87,10 @@ class FrontEndService(Service):
         self._pool = Pool(self._reactor, self._config, front_ends) if self._config.client.workers else None
 
     def _with_workers(self, readiness: Callable[[], Deferred[str]]) -> Callable[[], Deferred[str]]:
-        return partial(self._pool.readiness, readiness) if self._pool else readiness
+        return lambda: readiness().addCallback(lambda fault: fault or self._workers_fault())
+
+    def _workers_fault(self) -> str:
+        return self._pool.fault if self._pool else ""
 
     async def _start_workers(self) -> None:
         """Just before the front ends start."""

@@ -63,7 +63,7 @@ class ProxyFigures(Figures):
                 "lag_ms": proxy.upstream.lag_ms,
                 "tenants": len(proxy.tree.tenants.by_name) if proxy.tree.tenants else 0,
                 "znodes": len(proxy.tree.nodes),
-                "connections": len(proxy.admission),
+                "connections": len(proxy.words.server.connections()),
             }
             for name, proxy in self._proxy.cells.items()
         ]

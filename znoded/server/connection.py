@@ -105,6 +105,7 @@ class RequestHandler(typing.Protocol):
     """What a connection uses of the pipeline."""
 
     kept_bytes_limit: int
+    serve_received: Callable[[Sequence[tuple[ClientConnection, bytes]]], None]
 
     def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None: ...
 
@@ -311,7 +312,7 @@ class ClientConnection(Protocol):
     # ---- in
 
     def dataReceived(self, data: bytes) -> None:
-        self.member.pipeline.serve([(self, data)])
+        self.member.pipeline.serve_received([(self, data)])
 
     def joined(self, data: bytes) -> bytes:
         """What can be served of `data` and of what is kept from before it; nothing, if more has to come first."""

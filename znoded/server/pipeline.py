@@ -97,6 +97,8 @@ class Pipeline:
         #: Sees each request of a tree with tenants first.
         self.admit: Admit = Throttle(member, self.serve).admit
         self._is_guarded = False
+        #: `serve`, for what a transport has just read. A worker puts a step before it.
+        self.serve_received: Callable[[Sequence[tuple[ClientConnection, bytes]]], None] = self.serve
         self._senders = {op: self._sender_of(answer) for op, answer in Answers(member).by_op.items()}
 
     def guard_with(self, admit: Admit) -> None:

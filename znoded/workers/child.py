@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from znoded import __version__
 from znoded.net.mailbox import Mailbox
 from znoded.net.rate_limited_log import printable
-from znoded.workers.messages import CHANNEL_DESCRIPTOR, MAILBOX_DESCRIPTOR, Channel, Heartbeat
+from znoded.workers.messages import CHANNEL_DESCRIPTOR, MAILBOX_DESCRIPTOR, MEMORY_DESCRIPTOR, Channel, Heartbeat
 
 #: What systemd tells the main process, and is not meant for its children.
 SYSTEMD_VARIABLES = ("NOTIFY_SOCKET", "LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID", "WATCHDOG_PID", "WATCHDOG_USEC")
@@ -40,8 +40,8 @@ class Child(ProcessProtocol):
 
     transport: Any
 
-    def __init__(self, reactor: Any, number: int, mark: int, events: ChildEvents) -> None:
-        """Starts the process. Raises OSError."""
+    def __init__(self, reactor: Any, number: int, mark: int, memory: int, events: ChildEvents) -> None:
+        """Starts the process. `memory` is the descriptor of the shared memory. Raises OSError."""
         self.number, self.mark = number, mark
         self.started_s: float = reactor.seconds()
         #: For each cell, whether it serves clients. Empty before its first heartbeat.
@@ -52,6 +52,7 @@ class Child(ProcessProtocol):
         self.silent_looks = 0
         #: Its open connections at its last heartbeat, and those that it was sent since.
         self.load = 0
+        self.is_killed = False
         self._sent_count = 0
         self._events = events
         self._has_ended = False
@@ -63,7 +64,8 @@ class Child(ProcessProtocol):
             own, other = socket.socketpair()
             with own, other:
                 self._channel.adopt(reactor, own.fileno(), own.family)
-                self._spawn(reactor, {CHANNEL_DESCRIPTOR: other.fileno(), MAILBOX_DESCRIPTOR: self.inbox.fileno()})
+                sockets = {CHANNEL_DESCRIPTOR: other.fileno(), MAILBOX_DESCRIPTOR: self.inbox.fileno()}
+                self._spawn(reactor, {**sockets, MEMORY_DESCRIPTOR: memory})
             at_failure.pop_all()
         self.pid: int = self.transport.pid
 
@@ -99,6 +101,7 @@ class Child(ProcessProtocol):
             place(*datagram)
 
     def kill(self) -> None:
+        self.is_killed = True
         with suppress(ProcessExitedAlready):
             self.transport.signalProcess("KILL")
 

@@ -17,9 +17,10 @@ from twisted.python.failure import Failure
 from znoded.config import Config
 from znoded.workers.report import Report
 
-#: The descriptors at which a worker finds its `Channel` and its `Mailbox`.
+#: The descriptors at which a worker finds its `Channel`, its `Mailbox` and the shared memory.
 CHANNEL_DESCRIPTOR = 3
 MAILBOX_DESCRIPTOR = 4
+MEMORY_DESCRIPTOR = 5
 #: Between two heartbeats of a worker, and two looks of its parent.
 HEARTBEAT_S = 0.5
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
+import os
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, cast
@@ -23,6 +24,7 @@ from znoded.status.server_view import ServerView
 from znoded.workers.child import Child
 from znoded.workers.dispatcher import Dispatcher
 from znoded.workers.messages import HEARTBEAT_S, Heartbeat, Settings, Start, Stop, SurveyAnswer, Word, WordAnswer
+from znoded.workers.progress import indexes_in, new_memory
 from znoded.workers.surveys import Surveys
 from znoded.workers.whole_server import WholeServer
 from znoded.zab_raft.replica.waiters import Waiters
@@ -39,7 +41,6 @@ LAUNCH_S = 10.0
 STOP_S = 5.0
 #: How long clients may wait for the first workers.
 HOLD_S_MOST = 2.0
-STARTING = "the workers are starting"
 
 log = Logger()
 
@@ -71,10 +72,13 @@ class Pool:
         self._looking.clock = reactor
         self._is_stopping = False
         self._spawn_count = 0
+        self._memory = -1
         self._settings = self._current_settings()
         self._awaited_since_s: float | None = None
         self.ports = Dispatcher(reactor, self._takers, self._may_accept)
-        self._servers = [WholeServer(each.words.server, self._figures) for each in front_ends]
+        self._servers = [
+            WholeServer(each.words.server, partial(self._figures, cell)) for cell, each in enumerate(front_ends)
+        ]
         self._surveys = [Surveys(reactor, cell, each, self._responsive) for cell, each in enumerate(self._servers)]
         self._mark = front_ends[0].handshake.mark
         for front_end, server, surveys in zip(front_ends, self._servers, self._surveys, strict=True):
@@ -91,7 +95,10 @@ class Pool:
     # ---- life
 
     def start(self) -> Deferred[None]:
-        """Fires when the processes run, so that they lack only their copies of the tree. It never fails."""
+        """Fires when the processes run, so that they lack only their copies of the tree. Raises OSError."""
+        self._memory = new_memory(len(self._front_ends))
+        for front_end, index in zip(self._front_ends, indexes_in(self._memory), strict=True):
+            front_end.feed.newest_index = index
         for slot in self._slots:
             self._spawn(slot)
         self._looking.start(HEARTBEAT_S, now=False)
@@ -113,9 +120,11 @@ class Pool:
         await self._waiters.until(lambda: not self._children, STOP_S)
         if self._looking.running:
             self._looking.stop()
+            os.close(self._memory)
 
     def _ask_to_stop(self, *, with_drain: bool) -> None:
         self._is_stopping = True
+        self._front_ends[0].listeners.close()
         for slot in self._slots:
             if slot.timer is not None and slot.timer.active():
                 slot.timer.cancel()
@@ -131,7 +140,7 @@ class Pool:
             self._spawn_count += 1
         self._spawn_count += 1
         try:
-            slot.child = child = Child(self._reactor, slot.number, mark, self)
+            slot.child = child = Child(self._reactor, slot.number, mark, self._memory, self)
         except OSError as error:
             self._restart_later(slot, f"cannot be started: {error}")
             return
@@ -153,8 +162,8 @@ class Pool:
         self.ports.resume()
         for child in self._children:
             child.silent_looks += 1
-            limit_s = HUNG_S if child.serves and all(child.serves) else HUNG_WHILE_STARTING_S
-            if child.silent_looks == limit_s / HEARTBEAT_S:
+            limit_s = HUNG_S if any(child.serves) and self._serves_all(child) else HUNG_WHILE_STARTING_S
+            if child.silent_looks >= limit_s / HEARTBEAT_S and not child.is_killed:
                 log.error("worker {worker} has not responded for {s} s; killing it", worker=child.number, s=limit_s)
                 child.kill()
         if (settings := self._current_settings()) != self._settings:
@@ -221,10 +230,6 @@ class Pool:
     def _takers(self) -> list[Child]:
         return list(filter(self._serves_all, self._responsive())) if self._shares else []
 
-    @property
-    def _awaits_workers(self) -> bool:
-        return self._awaited_s() < HUNG_WHILE_STARTING_S
-
     def _awaited_s(self) -> float:
         """How long the parent could have shared its clients, and has workers that never served. Infinite if none."""
         if not (any(slot.is_new for slot in self._slots) and self._shares):
@@ -240,19 +245,21 @@ class Pool:
 
     # ---- what operators are told
 
-    def readiness(self, look: Callable[[], Deferred[str]]) -> Deferred[str]:
-        """That of the front ends, but not ready until the first processes serve or have failed."""
-        return look().addCallback(lambda fault: fault or (STARTING if self._awaits_workers else ""))
+    @property
+    def fault(self) -> str:
+        """Why the server is not ready, if its front ends are. Workers count only until they serve or have failed."""
+        if self._is_stopping:
+            return "the workers are stopping"
+        return "the workers are starting" if self._awaited_s() < HUNG_WHILE_STARTING_S else ""
 
-    def _figures(self) -> Iterator[Figure]:
+    def _figures(self, cell: int) -> Iterator[Figure]:
         yield Gauge("workers", len(self._slots), "Workers that are configured")
-        serving = [child for child in self._responsive() if any(child.serves)]
+        serving = [child for child in self._responsive() if child.serves[cell]]
         yield Gauge("workers_serving", len(serving), "Workers that serve clients")
         for slot in self._slots:
             label = {"worker": str(slot.number)}
-            reports = [server.reports[slot.number] for server in self._servers if slot.number in server.reports]
-            connections = sum(report.connection_count for report in reports)
-            packets = sum(report.stats.packets_received for report in reports)
+            report = self._servers[cell].reports.get(slot.number)
+            connections, packets = (report.connection_count, report.stats.packets_received) if report else (0, 0)
             yield Gauge("worker_connections", connections, "Open client connections of a worker", label)
             yield Counter("worker_packets_received", packets, "Requests that a worker's process received", label)
             yield Counter("worker_restarts", slot.restart_count, "Times that a worker ended unasked", label)

@@ -14,12 +14,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred, gatherResults, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, gatherResults, maybeDeferred, succeed
 from twisted.internet.task import LoopingCall
 from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilterPredicate, globalLogBeginner
 from twisted.python.failure import Failure
 
 from znoded.access import kerberos
+from znoded.cells.router import Router
 from znoded.config import Config
 from znoded.net.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.net.garbage_collection import GarbageCollection
@@ -32,6 +33,7 @@ from znoded.workers.messages import (
     CHANNEL_DESCRIPTOR,
     HEARTBEAT_S,
     MAILBOX_DESCRIPTOR,
+    MEMORY_DESCRIPTOR,
     Channel,
     Heartbeat,
     Settings,
@@ -42,8 +44,9 @@ from znoded.workers.messages import (
     Word,
     WordAnswer,
 )
+from znoded.workers.progress import ParentFeed, indexes_in
 from znoded.workers.report import RESET_WORDS, report_of
-from znoded.workers.worker import HandedPorts, Worker, route_to_parent
+from znoded.workers.worker import HandedPorts, Worker
 
 #: Of prctl(2).
 PR_SET_PDEATHSIG = 1
@@ -76,7 +79,9 @@ class _Process:
         self._mailbox = Mailbox(socket.socket(fileno=MAILBOX_DESCRIPTOR))
         self._ports = HandedPorts(reactor)
         self._garbage = GarbageCollection(reactor)
+        self._newest_indexes = indexes_in(MEMORY_DESCRIPTOR)
         self._workers: list[Worker] = []
+        self._router: Router | None = None
         self._sasl_users: dict[str, str] = {}
         self._asked: dict[int, Callable[[bytes], None]] = {}
         self._word_numbers = itertools.count()
@@ -116,7 +121,11 @@ class _Process:
         self._garbage.start()
         if config.auth.kerberos:
             kerberos.prepare(config.auth.kerberos)
-        self._make_worker(start, config)
+        if config.proxy.cells:
+            self._router = Router(config, self._reactor, partial(self._make_worker, start))
+            self._router.start()
+        else:
+            self._make_worker(start, config)
         for worker in self._workers:
             starting = worker.start().addCallback(self._started, worker)
             self._starting.append(starting.addErrback(self._failed))
@@ -127,8 +136,8 @@ class _Process:
 
     def _make_worker(self, start: Start, config: Config) -> Worker:
         cell = len(self._workers)
-        route = route_to_parent(self._reactor, self._mailbox, cell)
-        worker = Worker(config, self._reactor, route, partial(self._relay, cell))
+        feed = ParentFeed(self._reactor, self._mailbox, cell, self._newest_indexes[cell])
+        worker = Worker(config, self._reactor, feed, partial(self._relay, cell))
         worker.handshake.attach_as(start.member_number, start.mark)
         worker.listeners.ports = self._ports
         self._workers.append(worker)
@@ -136,8 +145,7 @@ class _Process:
 
     def _started(self, _none: None, worker: Worker) -> None:
         SlowLog(self._reactor, lambda: measured_requests(worker.stats, worker.config)).start()
-        if sum(each.serving for each in self._workers) == 1:
-            self._garbage.freeze()
+        self._garbage.freeze()
         self._beat()
 
     def _failed(self, failure: Failure) -> None:
@@ -166,14 +174,20 @@ class _Process:
             self._is_stopping = True
             self._mailbox.stop_reading()  # the parent takes back what waits there
             self._beat()
-            self._draining = gatherResults([worker.drain() for worker in self._workers if with_drain])
+            self._draining = self._drain() if with_drain else succeed(None)
             self._draining.addBoth(lambda _drained: self._close())
         elif self._draining is not None and not with_drain:
             self._draining.cancel()
+
+    def _drain(self) -> Deferred[None]:
+        if not any(worker.serving and worker.config.client.drain_ms for worker in self._workers):
+            return succeed(None)
+        return self._router.drain([]) if self._router else self._workers[0].drain()
 
     def _close(self) -> None:
         self._draining = None
         for starting in self._starting:
             starting.cancel()
-        stopped = gatherResults([worker.stop() for worker in self._workers])
+        stopping = [self._router.stop] if self._router else [worker.stop for worker in self._workers]
+        stopped = gatherResults([maybeDeferred(stop) for stop in stopping])
         stopped.addBoth(lambda _stopped: self._reactor.callLater(LAST_ANSWERS_S, os._exit, 0))

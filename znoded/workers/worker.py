@@ -5,24 +5,25 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, succeed
-from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.config.schema import MIB
 from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, wrapped_factory
-from znoded.net.mailbox import Mailbox
 from znoded.net.polling import SocketPoller
 from znoded.proxy.link import Route
 from znoded.proxy.proxy import Proxy
-from znoded.server.feed.wire import ProxyStatus
+from znoded.server.feed.wire import ProxyStatus, index_of
+from znoded.server.front_end import FrontEnd
 from znoded.server.listeners import Ports, label_of
+from znoded.server.read_coalescing import Received
 from znoded.status.four_letter_words import Words
 from znoded.status.server_view import ServerView
+from znoded.workers.progress import ParentFeed
 
 #: What the log calls a worker's upstream.
 PARENT = "parent"
@@ -40,11 +41,28 @@ class Worker(Proxy):
 
     is_worker = True
 
-    def __init__(self, config: Config, reactor: Any, route: Route, relay: Relay) -> None:
-        super().__init__(_as_worker(config), reactor, route=route)
+    def __init__(self, config: Config, reactor: Any, feed: ParentFeed, relay: Relay) -> None:
+        super().__init__(_as_worker(config), reactor, route=Route(feed.connect))
         if not config.is_proxy:
             self.tree.shown_config = None
         self.words = _RelayedWords(self.figures, relay)
+        self._parent_feed = feed
+        self.pipeline.serve_received = partial(self._serve_when_current, self.pipeline.serve)
+        self.serve_received = partial(self._serve_when_current, self.serve_received)
+        self.poller.stop()
+        self.poller = SocketPoller(reactor, self.serve_received)
+
+    def _serve_when_current(self, serve: Callable[[Received], None], received: Received) -> None:
+        if self.upstream.reaches_leader:
+            self._parent_feed.catch_up(self._applied_index)
+        serve(received)
+
+    def _applied_index(self) -> int:
+        return index_of(self.tree)
+
+    def _fatal(self, error: BaseException) -> None:
+        """It exits even if it has other cells: a new process gets new copies."""
+        FrontEnd._fatal(self, error)
 
     def statuses(self) -> list[ProxyStatus]:
         """It is a part of its parent, and no proxy of its own."""
@@ -72,19 +90,6 @@ class _RelayedWords(Words):
 
     def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         self._relay(word, argument, then)
-
-
-def route_to_parent(reactor: Any, mailbox: Mailbox, cell: int) -> Route:
-    """Each dial makes a socket pair, and sends the parent one end."""
-
-    def connect(_address: str, factory: Factory) -> Deferred[Any]:
-        own, other = socket.socketpair()
-        with own, other:
-            if not mailbox.send(str(cell), [other]):
-                raise ConnectionError("the parent does not respond")
-            return succeed(reactor.adoptStreamConnection(own.fileno(), own.family, factory).protocol)
-
-    return Route(connect)
 
 
 class HandedPorts(Ports):

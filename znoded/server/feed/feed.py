@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, MutableSequence
 from typing import Any, Protocol
 
 from twisted.logger import Logger
@@ -53,6 +53,8 @@ class Feed:
         #: Whether proxies can connect. Only then is a backlog kept: set it before the state is loaded.
         self.is_enabled = bool(host.config.proxy.listen or (host.config.cell.members and not host.config.is_proxy))
         self.backlog = Backlog(host.config.proxy.backlog_bytes)
+        #: One item: the log index of the last command, set before it is sent. Workers share this memory.
+        self.newest_index: MutableSequence[int] = [0]
         #: Snapshots begun, and proxies dropped for being too slow.
         self.snapshot_count = self.dropped_count = 0
         self._downstreams: dict[PeerConnection, Downstream] = {}
@@ -105,6 +107,7 @@ class Feed:
     def committed(self, first_index: int, commands: list[bytes]) -> None:
         """These are about to be applied here."""
         self.backlog.add(first_index, commands)
+        self.newest_index[0] = first_index + len(commands) - 1
         if self._downstreams:
             for frame in wire.command_frames(first_index, commands):
                 for downstream in self._subscribed():
