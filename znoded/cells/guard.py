@@ -15,12 +15,13 @@ from znoded.jute.multi import MultiReadRequest, MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
-from znoded.server.throttle import GRANTED_ONCE, HELD, PATH_OPS, REFUSED, Admission, Admit
+from znoded.server.throttle import GRANTED_ONCE, HELD, PATH_OPS, REFUSED, UNCHECKED, Admission, Admit
 from znoded.tree.moves.state import roots_of, tenant_of
 from znoded.tree.tenants.state import Tenants
 
 _CREATES = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL)))
 _MULTIS = {int(Op.MULTI): MultiRequest, int(Op.MULTI_READ): MultiReadRequest}
+_UNCHECKED: Admission = (UNCHECKED, *GRANTED_ONCE[1:])
 _HELD: Admission = (HELD, *GRANTED_ONCE[1:])
 _REFUSED: Admission = (REFUSED, *GRANTED_ONCE[1:])
 
@@ -53,6 +54,8 @@ class Guard:
         unconfirmed = waited[1] if waited and waited[0] is connection else None
         must_confirm = False
         for kind, path in _paths(op, data, start, end):
+            if op in PATH_OPS and not path.startswith(b"/"):
+                return _UNCHECKED  # the tree refuses it, and no lane may open for what follows its first byte
             name = tenant_of(path)
             if not name or (tenants is not None and (name in tenants.by_name or name in tenants.hidden)):
                 continue  # the tree knows what to answer
