@@ -130,15 +130,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Proxy {{ $labels.instance }} does not serve clients"
+          summary: "Proxy {{ $labels.instance }} does not serve clients{{ with $labels.cell }} of cell {{ . }}{{ end }}"
           runbook_url: docs/runbooks.md#proxy-not-serving
       - alert: ZnodedNoProxyServing
-        expr: max by (job) (znoded_proxy_serving or up{job=~"znoded.*", role="proxy"} == 0) == 0
+        expr: max by (job, cell) (znoded_proxy_serving) == 0 or max by (job) (up{job=~"znoded.*", role="proxy"}) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "No proxy serves clients"
+          summary: "No proxy serves clients{{ with $labels.cell }} of cell {{ . }}{{ end }}"
           runbook_url: docs/runbooks.md#proxy-not-serving
       - alert: ZnodedProxyLag
         expr: znoded_proxy_lag_seconds > 1

@@ -302,6 +302,14 @@ tests:
     input_series:
       - series: 'znoded_proxy_serving{job="znoded-good", instance="a", role="proxy"}'
         values: '1x9'
+      - series: 'up{job="znoded-good", instance="a", role="proxy"}'
+        values: '1x9'
+      - series: 'znoded_proxy_serving{job="znoded-cells", instance="a", role="proxy", cell="east"}'
+        values: '1x9'
+      - series: 'znoded_proxy_serving{job="znoded-cells", instance="a", role="proxy", cell="west"}'
+        values: '1x4 0x4'
+      - series: 'up{job="znoded-gone", instance="a", role="proxy"}'
+        values: '1x4 0x4'
       - series: 'up{job="znoded-good", instance="b", role="proxy"}'
         values: '0x9'
       - series: 'znoded_proxy_serving{job="znoded-bad", instance="a", role="proxy"}'
@@ -320,6 +328,10 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing", severity="critical", job="znoded-cells", cell="west"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedNoProxyServing", alertstate="firing", severity="critical", job="znoded-gone"}'
             value: 1
   - name: ZnodedProxyLag
     interval: 1m

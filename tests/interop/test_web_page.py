@@ -13,6 +13,7 @@ from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.cell_processes import CellProcesses
+from tests.cells.tier import Tier
 from tests.proxy_process import ProxyProcess
 from tests.server.tenants import identity
 from tests.server_process import ServerProcess
@@ -274,3 +275,16 @@ def test_the_page_works_behind_the_login_of_the_browser(browser, expect, tmp_pat
                 page.goto(f"http://127.0.0.1:{server.admin_port}/#/tree/", timeout=TIMEOUT_MS)
                 expect(page.locator("#status")).to_have_text("Live")
                 expect(page.locator("#view")).to_contain_text("zookeeper")
+
+
+def test_a_proxy_with_several_cells_has_a_page_for_each(page, expect, tmp_path):
+    with Tier(tmp_path) as tier:
+        tier.start(tier.west, tier.proxy)
+        tier.onboard(tier.west, "billing")
+        page.goto(url(tier.proxy))
+        expect(page.locator("#banner")).to_contain_text("not serving cell east")
+        page.get_by_role("link", name="west").click()
+        expect(page.locator("#about")).to_contain_text("cell west")
+        expect(page.locator("tbody").first).to_contain_text("not served")
+        page.get_by_role("link", name="Tenants").click()
+        expect(page.locator("main")).to_contain_text("billing")
