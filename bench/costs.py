@@ -20,108 +20,140 @@ from pathlib import Path
 from typing import Any
 
 from bench.cell import MEMBERS, Cell
-from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, load
+from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load
 from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
 from bench.tier import Proxy, cpu_shares, large_members, start_all
+from bench.znoded import Znoded
 
 ROLES = ("leader", "follower", "upstream", "learner", "proxy")
 #: Where clients connect.
-SERVING = ("leader", "follower", "learner", "proxy")
+SERVING = ("leader", "follower", "learner", "proxy", "worker")
 #: The sessions that read and write.
 BUSY_SESSIONS = 1_000
 #: So many proxies follow the upstream when the cost of one more is measured.
 ATTACHED_PROXIES = 5
 WARM_UP_S = 1.0
-#: In multiples of `--seconds`: an idle cluster is measured when a checkpoint has taken the new sessions.
-IDLE_SETTLE, IDLE_LENGTH = 1.5, 2.5
-HOT_INTERVAL_S = 1.0
+#: Measuring begins this much before the load does, so that it includes all events of a change.
+EARLY_S = 0.1
+#: In multiples of `--seconds`: the wait for the checkpoint that takes new sessions, and how long they are measured.
+SETTLE, IDLE_LENGTH = 1.5, 2.5
+#: An event is measured over this time at most, so that few pings fall into it.
+EVENT_S = 1.0
 MICROSECONDS = 1_000_000
+
+Row = dict[str, Any]
 
 
 class Meter:
-    """Loads one of `servers`, which are given by role, and measures all of them."""
+    """Loads a server and measures the processes of `pids`, which are given by role."""
 
-    def __init__(self, servers: dict[str, Server], seconds: float) -> None:
-        self._servers = servers
+    def __init__(self, pids: dict[str, int], seconds: float) -> None:
+        self._pids = pids
         self._seconds = seconds
-        self._unloaded = cpu_shares(list(servers.values()), seconds)
+        self._unloaded = cpu_shares(list(pids.values()), seconds)
 
-    def operations(self, title: str, at: str, kind: str, **settings: float) -> dict[str, Any]:
-        """`kind` is what is counted: "read", "write" or "event"."""
+    def requests(self, title: str, at: Server, kind: str, share: float = 1, **settings: float) -> Row:
+        """`kind` is what is counted, "read" or "write", and `share` the part of it that the measured processes get."""
         shares, result = self._measure(title, at, WARM_UP_S, self._seconds, settings)
         if not result[f"{kind}s"]:
-            raise DriverError(f"{title}: no {kind} was measured; raise --seconds")
-        return self._row(title, shares, result[f"{kind}s"] / self._seconds) | {"p99_ms": result[f"{kind}_p99_ms"]}
+            raise DriverError(f"{title}: no {kind} was measured; raise the rate or --seconds")
+        rate = share * result[f"{kind}s"] / self._seconds
+        return self._row(title, shares, self._unloaded, rate) | {"p99_ms": result[f"{kind}_p99_ms"]}
 
-    def idle(self, title: str, at: str, sessions: int) -> dict[str, Any]:
-        """The operation is a second in the life of a session that pings every 10 s."""
-        timing = IDLE_SETTLE * self._seconds, IDLE_LENGTH * self._seconds
-        return self._row(title, self._measure(title, at, *timing, {"sessions": sessions})[0], sessions)
+    def sessions(self, role: str, at: Server, sessions: int) -> Iterator[Row]:
+        """A second in the life of a session that pings every 10 s; and an event, without the pings beside it."""
+        settle_s, event_s = SETTLE * self._seconds, min(EVENT_S, self._seconds)
+        title = f"idle session at the {role}, each second"
+        idle, _ = self._measure(title, at, settle_s, IDLE_LENGTH * self._seconds, {"sessions": sessions})
+        yield self._row(title, idle, self._unloaded, sessions)
+        title = f"event at the {role}"
+        one_change = {"sessions": sessions, "watches": 1, "hot_interval": event_s + 1, "rewatch_delay": event_s}
+        shares, result = self._measure(title, at, settle_s, event_s, one_change)
+        yield self._row(title, shares, idle, result["events"] / event_s) | {"p99_ms": result["event_p99_ms"]}
 
     def _measure(
-        self, title: str, at: str, warm_up_s: float, seconds: float, settings: dict[str, float]
-    ) -> tuple[list[float], dict[str, Any]]:
+        self, title: str, at: Server, warm_up_s: float, seconds: float, settings: dict[str, float]
+    ) -> tuple[list[float], Result]:
         say(title)
         settings = {"sessions": BUSY_SESSIONS, "watches": 0, "reads": 0, "writes": 0, **settings}
-        with BackgroundSteady(self._servers[at].ports, warm_up=warm_up_s, seconds=seconds, **settings) as driver:
+        with BackgroundSteady(at.ports, warm_up=warm_up_s + EARLY_S, seconds=seconds, **settings) as driver:
             time.sleep(warm_up_s)
-            shares = cpu_shares(list(self._servers.values()), seconds)
+            shares = cpu_shares(list(self._pids.values()), seconds)
             result = driver.finish()
         if counted := {fault: result[fault] for fault in FAULTS if result[fault]}:
             raise DriverError(f"{title}: {counted}")
         return shares, result
 
-    def _row(self, title: str, shares: list[float], rate: float) -> dict[str, Any]:
-        costs = [(share - base) * MICROSECONDS / rate for share, base in zip(shares, self._unloaded, strict=True)]
-        return {"title": title, "per_second": rate, "microseconds": dict(zip(self._servers, costs, strict=True))}
+    def _row(self, title: str, shares: list[float], bases: list[float], rate: float) -> Row:
+        costs = [(share - base) * MICROSECONDS / rate for share, base in zip(shares, bases, strict=True)]
+        return {"title": title, "per_second": rate, "microseconds": dict(zip(self._pids, costs, strict=True))}
 
 
-def measure(directory: Path, options: argparse.Namespace, running: ExitStack) -> Iterator[dict[str, Any]]:
+def measure(directory: Path, options: argparse.Namespace, running: ExitStack) -> Iterator[Row]:
     """The rows of the table. The processes end with `running`."""
     ports = count(options.port)
     members = large_members(directory, ports, learners=1)
     cell = Cell(members)
     running.callback(cell.stop)
     cell.start()
-    leader = cell.leader()
+    leader, learner = cell.leader(), members[MEMBERS]
     follower, upstream = (member for member in members[:MEMBERS] if member is not leader)
     proxy, *more_proxies = proxies = [Proxy(directory, next(ports), [upstream]) for _ in range(ATTACHED_PROXIES)]
     for each in proxies:
         running.callback(each.stop)
     proxy.start()
     load(leader.ports, "fill", depth=16)
-    servers = dict(zip(ROLES, (leader, follower, upstream, members[MEMBERS], proxy), strict=True))
-    meter = Meter(servers, options.seconds)
-    for at in options.at or SERVING:
-        yield from _rows_at(meter, at, options)
+    servers = dict(zip(ROLES, (leader, follower, upstream, learner, proxy), strict=True))
+    places = options.at or SERVING
+    meter = Meter({role: server.pid for role, server in servers.items()}, options.seconds)
+    for role in (role for role in ROLES if role in places):
+        at = servers[role]
+        yield from _reads(meter, role, at, options.reads)
+        for writes in options.writes:
+            yield meter.requests(f"write at the {role}", at, "write", writes=writes)
+        if role in ("follower", "proxy"):
+            yield from meter.sessions(role, at, options.sessions)
+    if "worker" in places:
+        yield from _worker_rows(learner, leader, options)
+    learner.stop()  # to leave the cores to the proxies
     start_all(more_proxies)
-    meter = Meter(servers, options.seconds)
+    meter = Meter({"upstream": upstream.pid, "follower": follower.pid}, options.seconds)
     for writes in options.writes:
-        row = meter.operations("write: one more proxy at the upstream", "leader", "write", writes=writes)
+        row = meter.requests("write: one more proxy at the upstream", leader, "write", writes=writes)
         costs = row["microseconds"]
         yield row | {"microseconds": {"upstream": (costs["upstream"] - costs["follower"]) / ATTACHED_PROXIES}}
+    if cell.leader() is not leader:
+        raise ServerError("the leader has changed, so the roles are wrong; use an idle machine")
 
 
-def _rows_at(meter: Meter, at: str, options: argparse.Namespace) -> Iterator[dict[str, Any]]:
-    yield meter.operations(f"linearizable read at the {at}", at, "read", reads=options.reads)
-    yield meter.operations(f"serializable read at the {at}", at, "read", reads=options.reads, serializable=1)
+def _reads(meter: Meter, role: str, at: Server, reads: int, share: float = 1) -> Iterator[Row]:
+    yield meter.requests(f"linearizable read at the {role}", at, "read", share, reads=reads)
+    yield meter.requests(f"serializable read at the {role}", at, "read", share, reads=reads, serializable=1)
+
+
+def _worker_rows(parent: Znoded, leader: Server, options: argparse.Namespace) -> Iterator[Row]:
+    """The parent is started again with one worker, which gets every second connection."""
+    parent.stop()
+    parent.arguments = ["--workers=1"]
+    parent.start()
+    parent.wait_until_ready()
+    (worker,) = parent.child_pids()
+    meter = Meter({"worker": worker}, options.seconds)
+    yield from _reads(meter, "worker", parent, options.reads, share=0.5)
     for writes in options.writes:
-        yield meter.operations(f"write at the {at}", at, "write", writes=writes)
-    if at in ("follower", "proxy"):
-        yield meter.idle(f"idle session at the {at}, each second", at, options.sessions)
-        hot_key = {"sessions": options.sessions, "watches": 1, "hot_interval": HOT_INTERVAL_S}
-        yield meter.operations(f"event at the {at}, and the read that watches again", at, "event", **hot_key)
+        yield meter.requests("write at the leader, applied by a worker", leader, "write", writes=writes)
 
 
-def costs_table(rows: Sequence[dict[str, Any]]) -> str:
+def costs_table(rows: Sequence[Row]) -> str:
     """A p99 of seconds shows that the machine did not keep up with the rate."""
-    lines = [["CPU microseconds", "a second", "p99 ms", *ROLES]]
+    columns = (*ROLES, "worker")
+    lines = [["CPU microseconds", "a second", "p99 ms", *columns]]
     for row in rows:
         costs = row["microseconds"]
         p99 = f"{row['p99_ms']:.1f}" if "p99_ms" in row else ""
-        cells = (f"{costs[role]:z.2f}" if role in costs else "" for role in ROLES)
+        cells = (f"{costs[role]:z.2f}" if role in costs else "" for role in columns)
         lines.append([row["title"], f"{row['per_second']:,.0f}", p99, *cells])
     return table(lines)
 

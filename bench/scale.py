@@ -6,6 +6,7 @@
 idle     The sessions have no watches and only ping: CPU time and memory.
 load     They have watches, and read and write at a steady rate.
 events   A tenth of that load. A key that all of them watch changes regularly, and each reads and watches it again.
+         It waits before that, since the clients here take their CPU time from the servers that still send events.
 kill     The same, while a proxy and then the leader are killed. Each is started again at once, as by a supervisor.
 
 The exit status is 1 if a session expired, an event was lost or a request failed.
@@ -37,6 +38,8 @@ from bench.tier import Proxy, cpu_shares, large_members, start_all
 PHASES = ("idle", "load", "events", "kill")
 ZOOKEEPER_HEAP_MB = 2_000
 LOAD_BESIDE_EVENTS = 0.1
+#: Before an idle cluster is measured, as a share of `--seconds`: by default, time for a checkpoint.
+SETTLE = 0.4
 #: The kill phase lasts so many times `--seconds`. By default that leaves more than a session timeout after each kill.
 KILL_LENGTH = 3
 #: When the proxy is killed, as a share of `--seconds`. The leader is killed after `--seconds`.
@@ -101,18 +104,20 @@ class Cluster:
         sessions, seconds = self._run.sessions, self._options.seconds
         spares = self._start_proxies(1 if self._proxies else 0)
         servers = [*self._cell.members, *self._proxies, *spares]
-        empty = cpu_shares(servers, seconds / 4)
+        pids, settle_s = [server.pid for server in servers], seconds * SETTLE
+        time.sleep(settle_s)
+        empty = cpu_shares(pids, seconds / 2)
         before = [server.anonymous_bytes() for server in servers]
-        settle_s = seconds / 2
         with BackgroundSteady(
             self._ports, sessions=sessions, watches=0, reads=0, writes=0, warm_up=settle_s, seconds=seconds + 0.5
         ) as driver:
             time.sleep(settle_s)
-            shares = cpu_shares(servers, seconds)
+            shares = cpu_shares(pids, seconds)
             grown = [server.anonymous_bytes() - size for server, size in zip(servers, before, strict=True)]
             result = driver.finish()
         result |= self._cpu(shares)
         result["voters_cpu_without_sessions"] = sum(empty[:MEMBERS])
+        result["voters_cpu_for_sessions"] = result["voters_cpu"] - result["voters_cpu_without_sessions"]
         result["voter_bytes_per_session"] = mean(grown[:MEMBERS]) / sessions
         for spare in spares:
             spare.stop()
@@ -125,7 +130,7 @@ class Cluster:
     def load(self) -> Result:
         options = self._options
         with self._watchers(reads=options.reads, writes=options.writes, seconds=options.seconds) as driver:
-            shares = cpu_shares([*self._cell.members, *self._proxies], options.seconds)
+            shares = cpu_shares([server.pid for server in (*self._cell.members, *self._proxies)], options.seconds)
             return driver.finish() | self._cpu(shares)
 
     def events(self) -> Result:
@@ -148,7 +153,8 @@ class Cluster:
     def _hot_key(self, **more: float) -> BackgroundSteady:
         options = self._options
         reads, writes = options.reads * LOAD_BESIDE_EVENTS, options.writes * LOAD_BESIDE_EVENTS
-        return self._watchers(reads=reads, writes=writes, hot_interval=options.hot_interval, **more)
+        timing = {"hot_interval": options.hot_interval, "rewatch_delay": options.rewatch_delay}
+        return self._watchers(reads=reads, writes=writes, **timing, **more)
 
     def _watchers(self, **more: float) -> BackgroundSteady:
         return BackgroundSteady(self._ports, sessions=self._run.sessions, watches=self._options.watches, **more)
@@ -181,6 +187,7 @@ ROWS = {
         ("opening the sessions, s", "open_s", ".1f"),
         ("CPU of the voters, share of a core", "voters_cpu", ".1%"),
         ("the same without sessions", "voters_cpu_without_sessions", ".1%"),
+        ("the difference", "voters_cpu_for_sessions", ".1%"),
         ("CPU of all proxies", "proxies_cpu", ".1%"),
         ("bytes in a voter, per session of the cluster", "voter_bytes_per_session", ",.0f"),
         ("bytes in a proxy, per session of the cluster", "proxy_bytes_per_session", ",.0f"),
@@ -245,7 +252,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--watches", type=int, default=5, help="watches of each session (default 5)")
     add("--reads", type=int, default=10_000, help="reads a second (default 10000)")
     add("--writes", type=int, default=1_000, help="writes a second (default 1000)")
-    add("--hot-interval", type=float, default=5.0, help="seconds between changes of the hot key (default 5)")
+    add("--hot-interval", type=float, default=7.0, help="seconds between changes of the hot key (default 7)")
+    add("--rewatch-delay", type=float, default=2.0, help="seconds from an event to the read, at least (default 2)")
     add("--seconds", type=float, default=20.0, help="measured seconds of a phase; thrice that with kills (default 20)")
     add("--jvm-warm-up", type=float, default=20.0, help="seconds of load that ZooKeeper gets first (default 20)")
     add("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")

@@ -121,9 +121,9 @@ class Server:
             raise ServerError(f"/proc/{self.pid}/status has no RssAnon: Linux 4.5 or later is needed to weigh a server")
         return int(found[1]) * 1024
 
-    def cpu_seconds(self) -> float:
-        """The CPU time of all threads of the process, user and system."""
-        return cpu_seconds(self.pid)
+    def child_pids(self) -> list[int]:
+        """The processes that its main thread has started."""
+        return [int(pid) for pid in Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split()]
 
     def newest_checkpoint_ns(self) -> int:
         """When a file of its checkpoints was last written to; 0 when there is none."""
@@ -135,7 +135,7 @@ class Server:
 
 
 def cpu_seconds(pid: int) -> float:
-    """From the clock that clock_getcpuclockid(3) names on Linux; /proc counts only hundredths of a second."""
+    """Of all threads, by the clock that clock_getcpuclockid(3) names on Linux; /proc counts only in 10 ms."""
     return time.clock_gettime(~pid << 3 | 2)
 
 

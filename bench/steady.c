@@ -6,7 +6,8 @@
  * 1. --sessions are opened, spread over the addresses. Each sets --watches one-shot watches: one on the hot key, the others on znodes
  *    that it shares with a hundredth of the sessions. A JSON line is printed when all are set.
  * 2. For --warm-up and then --seconds, random sessions send --reads and --writes a second (Poisson arrivals) for random ones of the
- *    --keys znodes that `load fill` has made. The hot key changes every --hot-interval seconds; each watcher reads and watches it again.
+ *    --keys znodes that `load fill` has made. The hot key changes every --hot-interval seconds; each watcher reads and watches it again,
+ *    at once or after one to two times --rewatch-delay seconds.
  * 3. The other watched znodes change once. Replies and events have --drain seconds to arrive. The result is a second JSON line.
  *
  * Sessions ping, and give up a connection that is silent for two thirds of their timeout. With --reconnect 1 they then resume at
@@ -268,7 +269,7 @@ _Noreturn static void usage(const char *why) {
     fprintf(stderr,
             "steady: %s\nusage: steady HOST:PORT[,HOST:PORT...] [--sessions 1000] [--watches 5] [--reads 1000] [--writes 100] [--hot-interval 0]\n"
             "    [--keys 1000] [--size 100] [--seconds 10] [--warm-up 1] [--drain 60] [--reconnect 0] [--session-timeout-ms 30000]\n"
-            "    [--sessions-per-process 15000] [--serializable 0] [--prefix /bench]\n",
+            "    [--sessions-per-process 15000] [--serializable 0] [--rewatch-delay 0] [--prefix /bench]\n",
             why);
     exit(2);
 }
@@ -282,6 +283,7 @@ static void parse_options(int argc, char **argv) {
         {"--seconds", &options.seconds, 0.1, SECONDS_MOST}, {"--warm-up", &options.warm_up, 0, SECONDS_MOST},
         {"--drain", &options.drain, 0.1, SECONDS_MOST},    {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},
         {"--serializable", &options.serializable, 0, 1},   {"--reconnect", &options.reconnect, 0, 1},
+        {"--rewatch-delay", &options.rewatch_delay, 0, SECONDS_MOST},
     };
     if (argc < 2 || argc % 2) usage("an address and pairs of option and value");
     parse_addresses(argv[1], &options.servers);

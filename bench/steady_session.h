@@ -53,7 +53,7 @@ static const char *const COUNT_NAMES[COUNTS] = {"failed",        "unanswered",  
 
 static struct {
     struct servers servers;
-    double sessions, sessions_per_process, watches, reads, writes, hot_interval, keys, size, seconds, warm_up, drain;
+    double sessions, sessions_per_process, watches, reads, writes, hot_interval, rewatch_delay, keys, size, seconds, warm_up, drain;
     double session_timeout_ms, serializable, reconnect;
     const char *prefix;
 } options = {.sessions = 1000, .sessions_per_process = 15000, .watches = 5, .reads = 1000, .writes = 100, .keys = 1000, .size = 100,
@@ -75,7 +75,7 @@ struct session {
     int32_t xid, timeout_ms, hot_version;
     int64_t id, last_zxid;
     uint8_t password[PASSWORD_BYTES];
-    uint64_t ping_ns, heard_ns, retry_ns, lost_ns;
+    uint64_t ping_ns, heard_ns, retry_ns, lost_ns, rewatch_ns;
     struct buffer rest, out, requests; /* the start of a frame; what the socket did not take; unanswered `struct request`s */
 };
 
@@ -245,6 +245,7 @@ static void on_session(struct session *s, const uint8_t *payload, size_t payload
     s->ping_ns = now + (uint64_t)s->timeout_ms * MS / 3;
     memcpy(s->password, payload + 20, PASSWORD_BYTES);
     if (options.serializable) put_serializable_reads(&s->out);
+    s->rewatch_ns = 0;
     if (s->watched) queue_set_watches(s);
     for (size_t left = unanswered(s); left; left--) {
         struct request again = take_request(s);
@@ -272,7 +273,8 @@ static void on_event(struct session *s, const uint8_t *payload, size_t payload_b
     uint64_t sent_ns = shared->hot[s->hot_version + 1].sent_ns;
     if (!sent_ns) tally->counts[UNEXPECTED_EVENTS]++;
     else if (sent_ns >= shared->measure_from_ns) histogram_add(&tally->latencies[OF_EVENTS], now - sent_ns);
-    queue(s, WATCH, HOT, now);
+    if (options.rewatch_delay) s->rewatch_ns = now + (uint64_t)((1 + drand48()) * options.rewatch_delay * SECOND);
+    else queue(s, WATCH, HOT, now);
 }
 
 /* A reply of this zxid must not come before the event of a change that it includes. */
@@ -375,6 +377,10 @@ static void check_timers(struct session *s, uint64_t now) {
         on_lost(s, now);
     } else if (s->state == CONNECTED && now > s->heard_ns + timeout_ns * 2 / 3) {
         on_lost(s, now);
+    } else if (s->state == CONNECTED && s->rewatch_ns && now >= s->rewatch_ns) {
+        s->rewatch_ns = 0;
+        queue(s, WATCH, HOT, now);
+        flush(s, now);
     } else if (s->state == CONNECTED && now >= s->ping_ns) {
         put_header(&s->out, PING_XID, OP_PING);
         s->ping_ns = now + timeout_ns / 3;

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench.cell import MEMBERS, ZnodedMember
-from bench.server import LOOPBACK, Server
+from bench.server import LOOPBACK, Server, cpu_seconds
 from bench.znoded import REPOSITORY, twistd
 
 #: Only the open file limit bounds the connections. Proxies inherit the limit on sessions.
@@ -58,9 +58,9 @@ def start_all(servers: Sequence[Server]) -> None:
         server.wait_until_serving()
 
 
-def cpu_shares(servers: Sequence[Server], seconds: float) -> list[float]:
-    """Wait so long: the share of one core that each server took meanwhile."""
-    began_s, before = time.monotonic(), [server.cpu_seconds() for server in servers]
+def cpu_shares(pids: Sequence[int], seconds: float) -> list[float]:
+    """Wait so long: the share of one core that each process took meanwhile."""
+    began_s, before = time.monotonic(), [cpu_seconds(pid) for pid in pids]
     time.sleep(seconds)
-    after, elapsed_s = [server.cpu_seconds() for server in servers], time.monotonic() - began_s
+    after, elapsed_s = [cpu_seconds(pid) for pid in pids], time.monotonic() - began_s
     return [(end - start) / elapsed_s for start, end in zip(before, after, strict=True)]

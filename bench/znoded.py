@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import shutil
 import sys
+import time
+import urllib.request
+from contextlib import suppress
 from pathlib import Path
 
-from bench.server import LOOPBACK, Server, ServerError
+from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 CONFIGURATION = """\
@@ -34,11 +37,22 @@ class Znoded(Server):
         self.data_dir = self.directory / "data"
         #: More lines for the table `[limits]`.
         self.limits = ""
+        #: More options for the command line.
+        self.arguments: list[str] = []
 
     def prepare(self) -> list[str]:
         config_path = self.directory / "znoded.toml"
         config_path.write_text(self.configuration())
-        return [twistd(), "--nodaemon", "--pidfile=", "znoded", "--config", str(config_path)]
+        return [twistd(), "--nodaemon", "--pidfile=", "znoded", "--config", str(config_path), *self.arguments]
+
+    def wait_until_ready(self) -> None:
+        """Return once `/readyz` passes. Unlike `srvr`, that waits for its workers."""
+        url, deadline = f"http://{LOOPBACK}:{self.admin_port}/readyz", time.monotonic() + START_TIMEOUT_S
+        while time.monotonic() < deadline:
+            with suppress(OSError), urllib.request.urlopen(url, timeout=2):
+                return
+            time.sleep(POLL_INTERVAL_S)
+        raise ServerError(f"{self.name} is not ready after {START_TIMEOUT_S} s, see {self._log_end()}")
 
     def configuration(self) -> str:
         """The text of its configuration file."""

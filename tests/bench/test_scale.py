@@ -43,7 +43,7 @@ def test_a_fault_is_reported_with_its_run_and_phase() -> None:
 @needs_compiler
 def test_sessions_at_proxies_go_through_all_phases(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     size = ["--sessions", "100", "--proxies", "2", "--reads", "200", "--writes", "100", "--seconds", "0.7"]
-    assert scale.main([*size, "--port", str(FIRST_PORT), *files(tmp_path)]) == 0
+    assert scale.main([*size, "--rewatch-delay", "0.1", "--port", str(FIRST_PORT), *files(tmp_path)]) == 0
     (run,) = json.loads((tmp_path / "results.json").read_text())["runs"]
     assert run["idle"]["voters_cpu"] > 0
     assert run["load"]["writes"] > 0
@@ -57,9 +57,9 @@ def test_sessions_at_proxies_go_through_all_phases(tmp_path: Path, capsys: pytes
 def test_costs_are_measured_for_each_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(costs, "ATTACHED_PROXIES", 2)
     monkeypatch.setattr(costs, "BUSY_SESSIONS", 20)
-    monkeypatch.setattr(costs, "WARM_UP_S", 0)
-    size = ["--at", "proxy", "--sessions", "50", "--reads", "500", "--writes", "200", "--seconds", "0.3"]
-    assert costs.main([*size, "--port", str(FIRST_PORT + 30), *files(tmp_path)]) == 0
-    *rows, last = json.loads((tmp_path / "results.json").read_text())["costs"]
-    assert [list(row["microseconds"]) for row in rows] == [list(costs.ROLES)] * 5
-    assert list(last["microseconds"]) == ["upstream"]
+    monkeypatch.setattr(costs, "WARM_UP_S", 0.1)
+    size = ["--sessions", "50", "--reads", "500", "--writes", "200", "--seconds", "0.3"]
+    places = ["--at", "proxy", "--at", "worker"]
+    assert costs.main([*size, *places, "--port", str(FIRST_PORT + 30), *files(tmp_path)]) == 0
+    rows = json.loads((tmp_path / "results.json").read_text())["costs"]
+    assert [list(row["microseconds"]) for row in rows] == [list(costs.ROLES)] * 5 + [["worker"]] * 3 + [["upstream"]]
