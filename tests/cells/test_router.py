@@ -6,6 +6,7 @@ import random
 from types import SimpleNamespace
 
 import pytest
+from twisted.logger import capturedLogs
 
 from tests.jute.factory import i4, request, string
 from tests.proxy.harness import Net, Site
@@ -191,6 +192,16 @@ def test_a_failed_copy_ends_only_its_own_cell(network, cells, failing, port):
     assert leaving.is_closed
     assert "restart the proxy to serve this cell again" in proxy.fault
     assert front.ask(staying, set_data(1, b"/")) == front.ask(front.client(port), set_data(1, b"/")) == [(1, 0)]
+
+
+def test_two_names_for_one_cluster_are_logged_once(network):
+    network.listening["b:1"] = Server(network, "a").site.member
+    with capturedLogs() as events:
+        Front(network)
+        network.wait(3)
+    assert [event["twins"] for event in events if "twins" in event] == [
+        "cells a and b are the same cluster; check their upstream addresses"
+    ]
 
 
 def steps_of_a_move(source, target):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, TypeVar
 
 from twisted.internet.defer import CancelledError
+from twisted.logger import Logger
 
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
@@ -29,6 +31,8 @@ from znoded.tree.moves.state import TenantState, is_above_tenants, roots_of, ten
 CELL_HEADER = b"znoded-cell"
 
 Found = TypeVar("Found")
+
+log = Logger()
 
 
 class SharedSite(ApiSite):
@@ -97,6 +101,9 @@ class _RoutingApi(Api):
             self.refuse(request, operation, asked, error)
         except CancelledError:
             self.refuse(request, operation, asked, errors.stopping())
+        except Exception:
+            log.failure("internal error in routing an API request")
+            self.refuse(request, operation, asked, errors.internal())
         else:
             await api.answer(request, operation, asked, identities)
 
@@ -142,9 +149,13 @@ class _Choice:
     def __init__(self, router: Router, reactor: Any, request: Any) -> None:
         self._router = router
         self._reactor = reactor
-        self._target: Target = router.routes.target(Caller(request.transport))
+        self._transport = request.transport
         #: The cells that did not answer when all were asked for this request; None before that.
         self._unconfirmed: list[Cell] | None = None
+
+    @cached_property
+    def _target(self) -> Target:
+        return self._router.routes.target(Caller(self._transport))
 
     async def cell(self, operation: str, asked: Fields) -> Cell:
         keys = _keys(asked)

@@ -50,6 +50,7 @@ class Router:
         self._refusals = Counter(dict.fromkeys(REASONS, 0))
         #: A message for each tenant that several cells claim.
         self.conflicts: set[str] = set()
+        self._twins: set[str] = set()
         self._faults = dict.fromkeys(self.cells, "")
         self._placed: object = None
         self._look_count = 0
@@ -183,6 +184,24 @@ class Router:
         before, self.conflicts = self.conflicts, set(map(str, self.placements.conflicts()))
         for conflict in sorted(self.conflicts - before):
             log.error("{conflict}", conflict=conflict)
+        before, self._twins = self._twins, set(self._describe_twins())
+        for twins in sorted(self._twins - before):
+            log.error("{twins}", twins=twins)
+
+    def _describe_twins(self) -> Iterator[str]:
+        """Cells with one secret give equal passwords to sessions with equal ids, which are then not told apart."""
+        firsts: dict[bytes, Cell] = {}
+        for cell in self.cells.values():
+            first = firsts.setdefault(cell.proxy.tree.cell_secret, cell) if cell.proxy.serving else cell
+            if first is cell:
+                continue
+            if first.proxy.upstream.cluster_id == cell.proxy.upstream.cluster_id:
+                yield f"cells {first.name} and {cell.name} are the same cluster; check their upstream addresses"
+            else:
+                yield (
+                    f"cells {first.name} and {cell.name} were restored from one backup, so a client of one could "
+                    "resume a session of the other; start a new cell empty, and move tenants to it"
+                )
 
     def figures(self) -> Iterator[figures.Figure]:
         """Those of the routing."""
