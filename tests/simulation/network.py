@@ -77,6 +77,11 @@ class Network:
         self.trouble_s = self.world.now_s
         self.cuts.update(ways)
 
+    def open(self, ways: set[tuple[int, int]]) -> None:
+        """These are not cut any more; their connections were lost."""
+        self.trouble_s = self.world.now_s
+        self.cuts -= ways
+
     def heal(self) -> None:
         """All ways are open: what was under way arrives, or turns out to be lost."""
         self.cuts.clear()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from tests.simulation.machine import Machine
@@ -161,10 +162,16 @@ class Proxies:
             host.pipe.break_off()
 
     def _break_above(self, host: ProxyHost) -> None:
-        """The member that it follows loses its connections to the others, and with them the proxy's reports."""
-        for link in self.simulation.network.links():
-            if host.pipe is not None and link.owner.number == host.pipe.upstream:
+        """The member that it follows reaches no other for less than an election timeout: reports are lost."""
+        simulation, network = self.simulation, self.simulation.network
+        if host.pipe is None:
+            return
+        ways = {(host.pipe.upstream, number) for number in simulation.machines} - network.cuts
+        network.cut(*ways)
+        for link in network.links():
+            if link.owner.number == host.pipe.upstream:
                 link.break_off()
+        simulation.world.at(self.chance.uniform(0.05, 0.3), "reaches them again", partial(network.open, ways))
 
     def _mend(self, host: ProxyHost) -> None:
         host.heal()
