@@ -25,9 +25,11 @@ from znoded.api.groups import Group
 from znoded.api.streams import WatchStream
 
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
+#: Seeds that found something once.
+FAILED_SEEDS = (139,)
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", [*FAILED_SEEDS, *range(SEEDS)])
 def test_streams_tell_everything_once_and_in_order(seed: int) -> None:
     run(seed)
 

@@ -116,9 +116,8 @@ class Locks:
 
     async def _take_over(self, attempt: Attempt) -> None:
         """Make the contenders of other requests for the same wish those of this one. Raises superseded."""
-        nodes = self._backend.tree.nodes
         for path in self._named(attempt):
-            node = nodes.get(path)
+            node = self._backend.tree.nodes.get(path)
             if node is None or attempt.has(path, node):
                 continue
             if attempt.had(path):
@@ -207,13 +206,13 @@ class Locks:
     async def _withdraw(self, attempt: Attempt) -> None:
         """Leave the line, whatever it takes; a session that ended has left it."""
         wish = attempt.wish
-        nodes = self._backend.tree.nodes
         while (
             attempt.may_be_in_line and wish.session.id in self._backend.tree.sessions and self._backend.member.serving
         ):
             try:
                 # Behind this write, all that was written for this attempt before is applied.
                 await self._backend.write(TxnRequest(0, (), (), ()), ())
+                nodes = self._backend.tree.nodes  # not before the wait: a snapshot replaces them
                 for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
                     await self._delete(path, czxid_of(node), wish.identities, version_of(node))
                 if not self._withdrawable(attempt) and not attempt.is_taking:
