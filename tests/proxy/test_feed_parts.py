@@ -12,9 +12,11 @@ from znoded.config.inherited import INHERITED
 from znoded.config.proxy_file import load_proxy
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, Reader
+from znoded.proxy.proposals import Proposals
 from znoded.server.feed import wire
 from znoded.server.feed.backlog import Backlog
-from znoded.server.feed.wire import UNKNOWN, Position
+from znoded.server.feed.wire import UNKNOWN, Kind, Position
+from znoded.tree.commands import encode_command
 
 
 @given(st.lists(st.integers(0, wire.CHUNK_BYTES * 2).map(bytes), min_size=1, max_size=6))
@@ -50,6 +52,17 @@ def test_the_backlog_gives_exactly_what_follows_or_nothing(batches, limit_bytes)
         else:
             assert found is None
         assert at not in log or backlog.after(Position(at, crc32c(b"another"))) is None
+
+
+def test_a_command_that_a_lower_proxy_repeats_keeps_its_place():
+    first, second = (encode_command(0, 1, 1, sequence, 5, b"", b"") for sequence in (1, 2))
+    proposals = Proposals()
+    proposals.add(Kind.PROPOSE, [first, second, first])
+    list(proposals.take())
+    proposals.give_again()
+    assert list(proposals.take()) == [wire.encode_list(Kind.PROPOSE, [first, second])]
+    proposals.applied([first, second])
+    assert (len(proposals), proposals.size_bytes) == (0, 0)
 
 
 def test_a_proxy_needs_an_upstream():

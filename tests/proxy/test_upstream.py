@@ -78,6 +78,14 @@ def test_clients_do_not_notice_a_change_of_upstream(net, hangs, is_committed):
     assert len(server.member.tree.sessions) == 2 + is_committed  # one whose id never arrived is left to expire
 
 
+def test_an_address_that_led_to_a_server_without_a_leader_is_dialled_anew(net):
+    net.server(A).member.replica.has_leader = False
+    proxy = net.proxy(A)
+    net.server(A)  # as when a balancer has taken the first one out
+    net.wait(6)
+    assert proxy.member.serving
+
+
 def test_pings_are_answered_at_the_proxy_and_keep_the_session(net):
     server, proxy = net.server(A), net.proxy(A)
     alive, silent = proxy.client(4000), proxy.client(4000)

@@ -68,8 +68,8 @@ class Proposals:
         while self._attaches or (self._waiting and self._given_bytes < WINDOW_BYTES):
             proposal = (self._attaches or self._waiting).popleft()
             key = proposal[1][_KEY]
-            if key in self._given:
-                self._forget(key)
+            if key in self._given:  # a lower proxy repeats it: it keeps its place, ahead of its session's later writes
+                self._uncount(self._given[key][1])
             self._given[key] = proposal
             self._given_bytes += len(proposal[1])
             taken.append(proposal)
@@ -98,7 +98,7 @@ class Proposals:
         if given or assigned:
             for key in map(itemgetter(_KEY), commands):
                 if key in given:
-                    self._forget(key)
+                    self._uncount(given.pop(key)[1])
                 elif key in assigned:
                     self._openings.pop(assigned.pop(key), None)
 
@@ -117,7 +117,7 @@ class Proposals:
             each.clear()
         self._given_bytes = self.size_bytes = 0
 
-    def _forget(self, key: bytes) -> None:
-        size_bytes = len(self._given.pop(key)[1])
+    def _uncount(self, command: bytes) -> None:
+        size_bytes = len(command)
         self._given_bytes -= size_bytes
         self.size_bytes -= size_bytes
