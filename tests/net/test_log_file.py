@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 from pathlib import Path
 
@@ -18,6 +19,16 @@ def test_truncation_leaves_no_hole(tmp_path: Path) -> None:
     os.truncate(tmp_path / "z.log", 0)
     log.write("after\n")
     assert contents(tmp_path) == {"z.log": "after\n"}
+
+
+def test_a_file_that_another_process_is_rotating_is_left_to_it(tmp_path: Path) -> None:
+    log = LogFile(str(tmp_path / "z.log"), rotate_bytes=1)
+    log.write("one\n")
+    with open(tmp_path / "z.log") as other:
+        fcntl.flock(other, fcntl.LOCK_EX)
+        log.write("two\n")
+    log.write("three\n")
+    assert contents(tmp_path) == {"z.log": "three\n", "z.log.1": "one\ntwo\n"}
 
 
 def test_a_renamed_file_is_followed_by_a_new_one_and_not_rotated_twice(tmp_path: Path) -> None:
