@@ -7,6 +7,8 @@ import json
 import os
 import signal
 import threading
+import urllib.error
+import urllib.request
 from contextlib import aclosing, contextmanager
 
 import pytest
@@ -139,6 +141,15 @@ def test_the_tenant_of_the_keys_chooses_the_cell_of_an_api_request(tier):
     ):
         assert tier.api(path, **fields)[0] == "cross_cell", fields
     assert tier.api("get", key="/billing/x")[0] == "no_such_key"
+
+
+@pytest.mark.parametrize("query", ["get?key=/billing", "range?prefix=/"])
+def test_a_refused_login_is_not_told_where_a_tenant_lives(tier, query):
+    request = urllib.request.Request(f"http://127.0.0.1:{tier.api_port}/v1/{query}", headers={"Authorization": "x"})
+    with pytest.raises(urllib.error.HTTPError) as refused:
+        urllib.request.urlopen(request, timeout=60)
+    with refused.value as response:
+        assert (response.status, response.headers["Znoded-Cell"]) == (401, None)
 
 
 def test_an_api_session_belongs_to_one_cell(tier):

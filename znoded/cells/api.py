@@ -92,11 +92,12 @@ class _RoutingApi(Api):
     async def answer(self, request: Any, operation: str, asked: Fields, identities: Identities) -> None:
         try:
             cell = await self._cell(request, operation, asked)
-            request.setHeader(CELL_HEADER, cell.name.encode())
             if cell not in self._shared.sites or not cell.proxy.serving:
+                self._require_any_login(request)
                 raise errors.cell_unreachable(cell.name)
             api = self._shared.sites[cell].api
             identities = api.identities(request)
+            request.setHeader(CELL_HEADER, cell.name.encode())
         except errors.ApiError as error:
             self.refuse(request, operation, asked, error)
         except CancelledError:
@@ -115,11 +116,10 @@ class _RoutingApi(Api):
         except Unplaced as unplaced:
             reason, error = unplaced.reason, _error_of(unplaced)
         except errors.ApiError as refusal:
-            if refusal.code != "cross_cell":
-                raise
-            reason, error = "other_cell", refusal
+            reason, error = "other_cell" if refusal.code == "cross_cell" else "", refusal
         self._require_any_login(request)
-        router.complain(request.channel.host, reason, f"API request refused: {error.body['message']}")
+        if reason:
+            router.complain(request.channel.host, reason, f"API request refused: {error.body['message']}")
         raise error
 
     def _require_any_login(self, request: Any) -> None:
