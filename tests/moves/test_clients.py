@@ -230,3 +230,30 @@ def test_the_target_overtakes_what_the_source_gave_out_during_the_copy(source: M
     seen = source.done("get", {"key": "/t/a"})["revision"]
     move(source, target)
     assert target.put("/t/a") > target.placement.history_zxid > seen
+
+
+def test_a_client_that_is_pointed_at_the_target_learns_that_its_session_has_expired(source, target) -> None:
+    client = source.client()
+    stranger = target.connect()
+    stranger.shake(client.session_id, client.password, zxid=1 << 40)
+    assert (stranger.is_closed, stranger.frames()) == (True, [])  # as in ZooKeeper, where no tenant has moved
+
+    move(source, target)
+    assert source.put("/other") > target.tree.zxid
+    again = target.connect()
+    again.shake(client.session_id, client.password, zxid=source.tree.zxid)
+    assert again.established() == 0
+
+    own, ahead = target.client(), target.connect()
+    ahead.shake(own.session_id, own.password, zxid=1 << 40)
+    assert (ahead.is_closed, ahead.frames(), own.is_closed) == (True, [], False)
+
+
+def test_a_connection_that_was_routed_by_the_tenant_is_closed_with_the_release(source, target) -> None:
+    routed, neighbour = source.client(), source.client()
+    for client, tenant in (routed, b"t"), (neighbour, b"other"):
+        source.member.sessions.get(client.session_id).connection.tenant = tenant
+    move(source, target, before="release")
+    assert ask(routed, get_data(1, b"/t/a")) == [0]
+    move(source, target, before="drain")
+    assert (routed.is_closed, neighbour.is_closed) == (True, False)

@@ -166,7 +166,8 @@ class Handshake:
             self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
         connection.read_only_byte = request.read_only is not None
-        if is_behind and is_confirmed and live is None and self.router is not None:
+        is_current = (is_confirmed or confirm is None) and not member.is_read_only
+        if is_behind and is_current and live is None and (self.router is not None or member.tree.moves.by_name):
             self._turn_away(connection)  # its zxid is another cell's, which this one may never reach
             return
         if is_behind:

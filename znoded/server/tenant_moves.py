@@ -80,6 +80,8 @@ class TenantMoves:
         )
         if op == commands.RELEASE:
             self._end_watchers(name)
+            # At a proxy with several cells. Clients retry after a lost connection, and give up after NoAuth.
+            self._member.abort_clients(lambda connection: connection.tenant == name)
         elif op == commands.ACTIVATE:
             self._tell_arrival(name)
 
