@@ -6,6 +6,7 @@ import base64
 import http.client
 import json
 import os
+import ssl
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial, wraps
@@ -102,9 +103,12 @@ class AdminClient:
     def _no_answer(self, path: str, error: Exception) -> AdminError:
         route = path.partition("?")[0]
         why = getattr(error, "strerror", None) or error
-        return AdminError(
-            f"{self.url}{route} does not answer: {why}; {self._flag} names the URL of a member's admin listener"
-        )
+        hint = f"{self._flag} names the URL of a member's admin listener"
+        if isinstance(error, ssl.SSLCertVerificationError):
+            hint += f", and {self._flag}-ca the CA of its certificate"
+        elif isinstance(error, ssl.SSLError):
+            hint += f", and {self._flag}-cert a client certificate if it requires one"
+        return AdminError(f"{self.url}{route} does not answer: {why}; {hint}")
 
 
 #: The variable is a default and no `envvar`, which would win over the `--admin` of a group such as `members`.

@@ -50,15 +50,16 @@ def admin_context(side: str = "admin") -> ssl.SSLContext:
         given.get(f"znoded.admin_{name}") or os.environ.get(f"ZNODED_ADMIN_{name.upper()}") or None for name in _OPTIONS
     )
     own_key, own_certificate, own_ca = (given.get(f"znoded.{side}_{name}") for name in _OPTIONS)
+    flag = "--admin"
     if side != "admin" and (own_key or own_certificate):
-        key, certificate = own_key, own_certificate
-    ca = own_ca or ca
+        key, certificate, flag = own_key, own_certificate, f"--{side}"
+    ca, ca_flag = (own_ca, f"--{side}-ca") if own_ca else (ca, "--admin-ca")
     if key and not certificate:
-        raise click.UsageError(f"--{side}-key needs --{side}-cert")
+        raise click.UsageError(f"{flag}-key needs {flag}-cert")
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
-        raise click.ClickException(f"--{side}-ca: {ca} is not a readable PEM file of certificates: {error}") from error
+        raise click.ClickException(f"{ca_flag}: {ca} is not a readable PEM file of certificates: {error}") from error
     # As Java and the members do: private CAs often lack extensions that Python 3.13 demands.
     context.verify_flags = (context.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
     try:
@@ -66,7 +67,7 @@ def admin_context(side: str = "admin") -> ssl.SSLContext:
             context.load_cert_chain(certificate, key, os.environ.get(PASSWORD_VARIABLE, ""))
     except (OSError, ValueError) as error:
         raise click.ClickException(
-            f"--{side}-cert: cannot use {certificate} with the key in {key or certificate}: {error}; both must be PEM, "
+            f"{flag}-cert: cannot use {certificate} with the key in {key or certificate}: {error}; both must be PEM, "
             f"and an encrypted key needs {PASSWORD_VARIABLE}"
         ) from error
     return context
