@@ -107,3 +107,16 @@ def test_a_long_pause_is_followed_by_a_long_rest(
     assert collected == [0, 0]
     assert garbage.pauses[0].longest_s == pytest.approx(0.05)
     assert garbage.pauses[0].total_s == pytest.approx(0.1)
+
+
+@pytest.mark.parametrize(("took_s", "rest_s"), [(0.01, 60), (0.125, 125), (0.5, 300)])
+def test_a_long_full_collection_is_rare(
+    garbage: GarbageCollection, clock: Clock, collected: list[int], pause_s: list[float], took_s: float, rest_s: int
+) -> None:
+    pause_s[0] = took_s
+    garbage.start()
+    garbage.freeze()
+    clock.pump([1.0] * (60 + rest_s - 1))
+    assert collected.count(2) == 1
+    clock.advance(1.0)
+    assert collected.count(2) == 2

@@ -21,6 +21,11 @@ GENERATION_INTERVALS_S = (1.0, 10.0, 60.0)
 YOUNG_OBJECTS_LEAST = 700
 #: A generation rests for so many times its last pause, so that collecting takes at most 1 % of the time.
 IDLE_TO_PAUSE_RATIO = 100
+#: A full collection looks at every session of the cluster, and a request passes several processes. So it takes at most
+#: 0.1 % of the time, unless garbage would then wait for longer than `FULL_REST_S_MOST`.
+FULL_IDLE_TO_PAUSE_RATIO = 1_000
+FULL_REST_S_MOST = 300.0
+FULL = 2
 
 
 @dataclass(slots=True)
@@ -71,6 +76,9 @@ class GarbageCollection:
         rest_s = pause_s * IDLE_TO_PAUSE_RATIO
         for generation in range(due[-1] + 1):
             self._due_s[generation] = now_s + max(GENERATION_INTERVALS_S[generation], rest_s)
+        if due[-1] == FULL:
+            full_rest_s = min(pause_s * FULL_IDLE_TO_PAUSE_RATIO, FULL_REST_S_MOST)
+            self._due_s[FULL] = max(self._due_s[FULL], now_s + full_rest_s)
 
     def _collect(self, generation: int) -> float:
         began_s = self._now_s()
