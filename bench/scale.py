@@ -67,7 +67,7 @@ STANDARD = (
     Run(50_000, 0, ("idle", "load", "events")),
     Run(50_000, 3, ("idle",)),
     Run(100_000, 6, PHASES),
-    Run(200_000, 12, ("idle", "load", "events")),
+    Run(200_000, 12, ("idle", "events")),
 )
 
 
@@ -102,25 +102,26 @@ class Cluster:
     def idle(self) -> Result:
         """Every proxy has a copy of every session. One more proxy, without clients, shows what that copy weighs."""
         sessions, seconds = self._run.sessions, self._options.seconds
-        spares = self._start_proxies(1 if self._proxies else 0)
-        servers = [*self._cell.members, *self._proxies, *spares]
-        pids, settle_s = [server.pid for server in servers], seconds * SETTLE
+        pids, settle_s = [server.pid for server in (*self._cell.members, *self._proxies)], seconds * SETTLE
         time.sleep(settle_s)
         empty = cpu_shares(pids, seconds / 2)
+        spares = self._start_proxies(1 if self._proxies else 0)
+        servers = [*self._cell.members, *self._proxies, *spares]
         before = [server.anonymous_bytes() for server in servers]
         with BackgroundSteady(
             self._ports, sessions=sessions, watches=0, reads=0, writes=0, warm_up=settle_s, seconds=seconds + 0.5
         ) as driver:
             time.sleep(settle_s)
-            shares = cpu_shares(pids, seconds)
             grown = [server.anonymous_bytes() - size for server, size in zip(servers, before, strict=True)]
-            result = driver.finish()
-        result |= self._cpu(shares)
+            for spare in spares:
+                spare.kill()
+            shares = cpu_shares(pids, seconds)
+            result = driver.finish() | self._cpu(shares)
         result["voters_cpu_without_sessions"] = sum(empty[:MEMBERS])
         result["voters_cpu_for_sessions"] = result["voters_cpu"] - result["voters_cpu_without_sessions"]
-        result["voter_bytes_per_session"] = mean(grown[:MEMBERS]) / sessions
-        for spare in spares:
-            spare.stop()
+        if not self._run.zookeeper:  # the size of a Java heap says little about what is in it
+            result["voter_bytes_per_session"] = mean(grown[:MEMBERS]) / sessions
+        if spares:
             connections = sessions / len(self._proxies)
             result["proxy_bytes_per_session"] = grown[-1] / sessions
             result["proxy_bytes_per_connection"] = (mean(grown[MEMBERS:-1]) - grown[-1]) / connections
