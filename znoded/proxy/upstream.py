@@ -34,6 +34,8 @@ PROBES_PER_ELECTION = 4
 FAIL_READS_ELECTIONS = 3
 #: A snapshot may pause for so many before another upstream is looked for.
 SNAPSHOT_ELECTIONS = 5
+#: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
+PATIENCE_ELECTIONS_MOST = 32
 STATUS_S = 1.0
 STOP_PATIENCE_S = 2.0
 #: The history and the record of changes are put away when this much was applied, and with each status.
@@ -84,6 +86,7 @@ class Upstream:
         self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
         self._committed_s = 0.0  # when commands last arrived
         self._settled_s = 0.0  # until then a new upstream is given time
+        self._vain_changes = 0  # upstreams given up since one last served well
 
     # ---- what it is
 
@@ -274,6 +277,8 @@ class Upstream:
             self._choose()
         else:
             self._search.stop()
+            if reads.fresh_s > self._settled_s:
+                self._vain_changes = 0
         if now_s - self._status_s >= STATUS_S:
             self._status_s = now_s
             self._send(wire.encode_statuses(self._front.statuses()))
@@ -293,7 +298,9 @@ class Upstream:
         return is_poor and self._reactor.seconds() > self._settled_s
 
     def _give_time(self) -> None:
-        elections = SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1
+        """A change discards a frame that is under way. On a slow link, a large one would never get through."""
+        patience = min(1 << max(0, self._vain_changes - 1), PATIENCE_ELECTIONS_MOST)
+        elections = max(patience, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
         self._settled_s = self._reactor.seconds() + elections * self._election_s
 
     def _choose(self) -> None:
@@ -331,6 +338,7 @@ class Upstream:
         self._search.take(link)
         if old := self._leave():
             old.close()
+            self._vain_changes += 1
         self._link = link
         self._give_time()
         self.writable = welcome.writable and not self._is_closed

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from znoded.config.inherited import settings_of
-from znoded.config.schema import MIB
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST, FRAME_BYTES_MOST, MIB
 from znoded.jute.ops import Op
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.net.rate_limited_log import printable
@@ -47,10 +47,12 @@ ALLOWED_OPS = {
 ROWS_PER_FRAME = 1_000
 ROWS_FRAME_BYTES = MIB // 2
 ROWS_FRAMES_IN_FLIGHT = 4
-#: The send queue holds a whole backlog and this much more.
+#: The send queue holds a whole backlog and this much more, or the ROWS in flight if large znodes make those larger.
 QUEUE_MARGIN_BYTES = 16 * MIB
 #: What a proxy may have waiting while the log takes nothing. A proxy itself sends less.
-HELD_BYTES_LIMIT = wire.FRAME_BYTES_LIMIT
+HELD_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
+#: In a cluster. The members would refuse each other's frames with a larger command, again and again.
+COMMAND_BYTES_LIMIT = CELL_COMMAND_BYTES_MOST + MIB // 2
 STATUSES_LIMIT = 1_000
 RETRY_S = 0.05
 
@@ -72,7 +74,9 @@ class Downstream:
         self._held_bytes = 0
         self._statuses: list[ProxyStatus] = []
         self._reported_ms = self.heard_ms = self._host.monotonic_ms()
-        queue_bytes = self._host.config.proxy.backlog_bytes + QUEUE_MARGIN_BYTES
+        config = self._host.config
+        rows_bytes = ROWS_FRAMES_IN_FLIGHT * (ROWS_FRAME_BYTES + 2 * config.limits.frame_bytes)
+        queue_bytes = config.proxy.backlog_bytes + max(QUEUE_MARGIN_BYTES, rows_bytes)
         connection.open(queue_bytes, wire.FRAME_BYTES_LIMIT, self._received)
         self._when_confirmed(self._welcome)
 
@@ -222,6 +226,9 @@ class Downstream:
         for command in commands:
             if len(command) < HEAD_BYTES or (head := unpack(command))[4] not in allowed or head[3] == EXPIRY_SEQUENCE:
                 raise JuteError("the proxy sent a command that only a member may propose")
+        config = self._host.config
+        if config.cell.members and not config.is_proxy and max(map(len, commands), default=0) > COMMAND_BYTES_LIMIT:
+            raise JuteError(f"the proxy sent a command of more than {COMMAND_BYTES_LIMIT} bytes")
         self._held_bytes += sum(map(len, commands))
         if self._held_bytes > HELD_BYTES_LIMIT:
             raise JuteError(f"the proxy sent more than {HELD_BYTES_LIMIT} bytes of commands that have to wait")

@@ -27,7 +27,8 @@ from znoded.tree.tree import Tree
 
 #: A frame takes no more items once it has this many bytes.
 CHUNK_BYTES = MIB
-FRAME_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
+#: A row of the history has the data of a znode before and after a change.
+FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
 TEXT_CHARACTERS_MOST = 200
 
 _HEAD = Struct(">iB")
@@ -127,8 +128,9 @@ def encode(kind: Kind, *parts: bytes) -> bytes:
 
 def decode(payload: bytes) -> tuple[int, Reader]:
     """The kind of a frame, and a reader of its record. Raises JuteError."""
-    reader = Reader(payload, 1)
-    return payload[0], reader
+    if not payload:
+        raise JuteError("an empty frame")
+    return payload[0], Reader(payload, 1)
 
 
 def rest(reader: Reader) -> bytes:

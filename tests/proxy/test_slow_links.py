@@ -1,0 +1,114 @@
+"""A proxy gets through large writes and snapshots on a link that needs more than an election timeout for a frame."""
+
+import pytest
+
+from tests.proxy import harness
+from tests.server.harness import Transport, create, set_data
+
+A, B = "a:1", "b:1"
+MB = 1_000_000
+
+
+class Wire(Transport):
+    """Delivers `budget_bytes`, and is full as a socket is."""
+
+    budget_bytes = 0
+
+    def write(self, data):
+        super().write(data)
+        if self.io.tell() > 65_536 and self.producer is not None:
+            self.block()
+
+    def take(self):
+        data, self.budget_bytes = self.value(), max(0, self.budget_bytes)
+        taken, rest = data[: self.budget_bytes], data[self.budget_bytes :]
+        if taken:
+            self.budget_bytes -= len(taken)
+            self.clear()
+            self.io.write(rest)
+            if not rest and self.producer is not None:
+                self.unblock()
+        return taken
+
+
+@pytest.fixture
+def link(net, monkeypatch):
+    """Set `link.step_bytes`, which each connection moves in a step of the clock."""
+
+    class SlowPipe(harness.Pipe):
+        step_bytes = MB
+
+        def __init__(self, proxy_end, upstream_end):
+            self.is_lost = False
+            self.proxy_end, self.upstream_end = proxy_end, upstream_end
+            self._filled_s = None
+            upstream_end.makeConnection(Wire())
+            proxy_end.makeConnection(Wire())
+
+        def pump(self):
+            ends, has_moved = (self.proxy_end, self.upstream_end), False
+            if self._filled_s != net.clock.seconds():
+                self._filled_s = net.clock.seconds()
+                for end in ends:
+                    end.transport.budget_bytes = self.step_bytes
+            for source, target in ends, ends[::-1]:
+                if any(end.transport.disconnecting for end in ends):
+                    self.lose()
+                elif data := source.transport.take():
+                    has_moved = True
+                    target.dataReceived(data)
+            return has_moved
+
+    monkeypatch.setattr(harness, "Pipe", SlowPipe)
+    return SlowPipe
+
+
+def wait_until(net, condition):
+    for _ in range(120):
+        if condition():
+            return
+        net.wait(0.5)
+    pytest.fail("it did not get through within a minute")
+
+
+@pytest.mark.parametrize("is_from_proxy", [False, True])
+def test_a_large_write_gets_through(net, link, is_from_proxy):
+    server, proxy = net.server(A, B, tick_ms=10_000), net.proxy(A, B)
+    site = proxy if is_from_proxy else server
+    client = site.client(200_000)
+    link.step_bytes = 10_000  # 400 kB/s
+    net.wait(0.1)
+    site.ask(client, create(1, b"/a", bytes(MB)))
+    wait_until(net, lambda: b"/a" in proxy.member.tree.nodes and not proxy.member.upstream.fault)
+
+
+def test_after_a_quiet_time_an_upstream_that_hangs_is_replaced_as_fast_as_ever(net, link):
+    server, proxy = net.server(A, B), net.proxy(A, B)
+    link.step_bytes = 10_000
+    net.wait(0.1)
+    server.ask(server.client(), create(1, b"/a", bytes(MB)))
+    wait_until(net, lambda: b"/a" in proxy.member.tree.nodes)
+    net.wait(5)
+    upstream = proxy.member.upstream
+    for _ in range(2):
+        changes, net.pipe_of(proxy).step_bytes = upstream.changes, 0
+        net.wait(1.7)
+        assert upstream.changes == changes + 1
+
+
+def test_a_snapshot_gets_through(net, link):
+    server = net.server(A, B)
+    server.ask(server.client(), create(1, b"/a", bytes(MB // 2)))
+    link.step_bytes = 2_000
+    proxy = net.proxy(A, B).member
+    wait_until(net, lambda: proxy.serving)
+
+
+def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
+    server = net.server(A, **{"limits.frame_bytes": 45 * MB, "proxy.backlog_bytes": 65_536})
+    client = server.client()
+    for xid, request in enumerate((create, set_data)):
+        assert server.ask(client, request(xid, b"/a", bytes([xid]) * 44 * MB)) == [(xid, 0)]
+    link.step_bytes = 1000 * MB
+    proxy = net.proxy(A).member
+    assert (proxy.serving, server.member.feed.snapshot_count) == (True, 1)
