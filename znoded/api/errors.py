@@ -83,6 +83,11 @@ def not_leader() -> ApiError:
     return ApiError("not_leader", 503, message, action)
 
 
+def access_changed() -> ApiError:
+    """A proxy has inherited other settings. It has the code on which clients resume their streams."""
+    return ApiError("not_leader", 503, "the cluster's access settings have changed", "Retry; watches can resume.")
+
+
 def migrating() -> ApiError:
     """ZooKeeper orders the writes, and has no transactions like these."""
     message = "the cluster follows a ZooKeeper ensemble; this API accepts no writes until the cutover"

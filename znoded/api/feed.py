@@ -67,6 +67,7 @@ class Feed:
         self._is_held_up = False
         self._is_advancing_later = False
         self._ticks = 0
+        self._access_changes = backend.member.access_changes
         self._timer = LoopingCall(self._tick)
         self._timer.clock = backend.reactor
 
@@ -246,6 +247,9 @@ class Feed:
         if member.turns_clients_away:
             self._end_all(errors.not_leader())
             return
+        if self._access_changes != member.access_changes:
+            self._access_changes = member.access_changes
+            self._end_all(errors.access_changed())
         self.advance()
         self.past.forget_unused()
         self._ticks += 1

@@ -34,6 +34,8 @@ INHERITED = (
     "limits.identity_bytes_per_connection",
     "limits.multi_read_bytes",
 )
+#: They bound the size of a command, so a proxy's own value can only lower them.
+ONLY_LOWER = ("limits.frame_bytes", "limits.identity_bytes_per_connection")
 
 
 def settings_of(config: Config) -> dict[str, Any]:
@@ -45,8 +47,11 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
     """`config` with the values of `settings`, as they come from JSON, but for `own_keys`. Raises ConfigError."""
     problems: list[Problem] = []
     for key in INHERITED:
-        if key in settings and key not in own_keys:
-            config = _replaced(config, key.split("."), key, settings[key], problems)
+        if key not in settings:
+            continue
+        value = settings[key]
+        if key not in own_keys or (key in ONLY_LOWER and isinstance(value, int) and value < attrgetter(key)(config)):
+            config = _replaced(config, key.split("."), key, value, problems)
     if problems := problems or list(contradictions(config)):
         raise ConfigError("the proxy's configuration with the settings of its cluster", problems)
     return config

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Collection, Mapping
+from operator import attrgetter
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from znoded import __version__
-from znoded.config import Config
-from znoded.config.inherited import inherit
+from znoded.access.logins import has_required
+from znoded.config import AuthConfig, Config
+from znoded.config.inherited import inherit, settings_of
 from znoded.proxy.figures import ProxyFigures
 from znoded.proxy.link import Route, route_of
 from znoded.proxy.upstream import Upstream
@@ -21,10 +23,14 @@ from znoded.server.feed.wire import ProxyStatus
 from znoded.server.front_end import DRAINING, FrontEnd
 from znoded.server.leader_monitor import LEADERLESS_TIMEOUT_SHARE
 from znoded.server.readiness import PATIENCE_S, Readiness
+from znoded.server.session_reports import report_interval_ms
 from znoded.status.four_letter_words import Words
+from znoded.tree.acl import SUPER
 from znoded.tree.reconfig import CONFIG
 
 log = Logger()
+
+_WHO_IS_SUPER = attrgetter("skip_acl", "super_digest", "superusers")
 
 
 class Proxy(FrontEnd):
@@ -129,8 +135,8 @@ class Proxy(FrontEnd):
     # ---- what the back end calls
 
     def inherit(self, settings: Mapping[str, Any]) -> None:
-        """Put the settings of an upstream in force, for new requests and connections. Raises ConfigError."""
-        config = inherit(self._own_config, self._own_keys, settings)
+        """Put the settings of an upstream in force. Raises ConfigError."""
+        before, config = self.config, inherit(self._own_config, self._own_keys, settings)
         if config.audit.enabled and self.delivery.auditor is None:
             self.config = config
             self.delivery.auditor = Auditor(self)
@@ -138,11 +144,30 @@ class Proxy(FrontEnd):
         self.config = self.upstream.config = config
         self.limits = config.limits
         self.pipeline.limit_frames(config.limits.frame_bytes)
+        if not self.serving or settings_of(config) == settings_of(before):
+            return
+        self.feed.settings_changed()
+        self._withdraw_rights(before.auth, config.auth)
+        self.report_in_time()
+
+    def _withdraw_rights(self, before: AuthConfig, auth: AuthConfig) -> None:
+        """A member gets such settings by a restart, which closes all its connections."""
+        if not auth.skip_acl and _WHO_IS_SUPER(auth) != _WHO_IS_SUPER(before):
+            self.access_changes += 1
+            self.abort_clients(lambda each: SUPER in each.identities)
+        if auth.require != before.require:
+            self.access_changes += 1
+            self.abort_clients(lambda each: not (each.is_own or has_required(each.identities, auth)))
 
     # ---- sessions
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
         return self.upstream.open_session(attach, timeout_ms, assigned)
+
+    @property
+    def _report_s(self) -> float:
+        """Its own tick may be far longer than the cluster's, whose shortest session timeout it inherits."""
+        return report_interval_ms(min(self.config.tick_ms, self.config.session_timeout_min_ms // 2)) / 1000
 
     def _tick(self) -> None:
         """A client leaves while it has half of its timeout left, whether this proxy is cut off or only lags."""

@@ -93,7 +93,7 @@ class FrontEnd(MemberState):
         yield starting
         if not self.backend.standalone:  # there may be no leader yet, and clients may come already
             self._leader_monitor.start()
-            self._ticking.start(report_interval_ms(self.config.tick_ms) / 1000, now=False)
+            self._ticking.start(self._report_s, now=False)
         self.track_sessions()
         self.serving = True
         if not waits_for_peers:
@@ -214,6 +214,16 @@ class FrontEnd(MemberState):
         self._report_again()
 
     # ---- the leader
+
+    @property
+    def _report_s(self) -> float:
+        return report_interval_ms(self.config.tick_ms) / 1000
+
+    def report_in_time(self) -> None:
+        """The settings have changed. Reports never become rarer, because sessions keep their timeouts."""
+        if self._report_s < (self._ticking.interval or 0):
+            self._ticking.stop()
+            self._ticking.start(self._report_s, now=False)
 
     def _tick(self) -> None:
         """Tell the leader whose clients were heard since the last time; see if there still is one, and a crowd."""

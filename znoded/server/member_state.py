@@ -93,6 +93,8 @@ class MemberState:
         self.is_draining = False
         #: Many clients resume their sessions, here or elsewhere in the cluster.
         self.has_storm = False
+        #: How often a proxy has inherited other `auth` settings. What was let in before has to log in again.
+        self.access_changes = 0
         #: No leader was reached for too long.
         self.is_cut_off = False
         #: Where reads wait that another member could know better; None where there is no other member.

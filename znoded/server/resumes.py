@@ -37,7 +37,6 @@ class Resumes:
         self._member = member
         self._reactor = reactor
         self._reports = reports
-        self._look_s = min(LOOK_S, report_interval_ms(member.config.tick_ms) / 1000)
         #: Those that showed their session's password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
         self._deferred: list[ClientConnection] = []
@@ -120,7 +119,7 @@ class Resumes:
     def _look_later(self) -> None:
         if not self._is_looking:
             self._is_looking = True
-            self._reactor.callLater(self._look_s, self._look)
+            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._member.config.tick_ms) / 1000), self._look)
 
     def _look(self) -> None:
         """A client that waits for this process sends no ping, or none is read. The wait must not cost its session."""

@@ -119,6 +119,11 @@ class Feed:
         for downstream in self._subscribed():
             downstream.close("it has loaded a snapshot")
 
+    def settings_changed(self) -> None:
+        """This proxy has inherited other settings. Those below it get them when they connect again."""
+        for downstream in list(self._downstreams.values()):
+            downstream.close("its settings have changed")
+
     def reports_lost(self) -> None:
         """There is a new connection to a leader: what the proxies told the leader lately may be lost."""
         for downstream in self._subscribed():

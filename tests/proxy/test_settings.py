@@ -1,0 +1,96 @@
+"""A proxy's own settings beside its cluster's, and a cluster whose settings change while proxies follow it."""
+
+import pytest
+
+from tests.api.harness import HttpClient
+from tests.server.harness import create, get_data
+from tests.server.test_figures import auth
+from znoded.api.site import ApiSite
+from znoded.config.schema import MIB
+from znoded.jute.errors import ErrorCode
+from znoded.server.feed import wire
+from znoded.server.feed.wire import Kind
+from znoded.tree.acl import digest_id
+from znoded.tree.commands import encode_command
+
+A, B = "a:1", "b:1"
+CLUSTER = {"cell.members": {"1": {"peer": "127.0.0.1:2888"}}}
+
+
+def restart(net, server, proxy, **keys):
+    """As in a rolling restart: the proxy goes on from the same log position, at a member with other settings."""
+    config = net.server(**keys).member.config
+    server.member.config = config
+    net.pipe_of(proxy).lose()
+    net.wait(0.3)
+    assert proxy.member.upstream.snapshots == 1
+
+
+def test_a_proxy_with_a_long_tick_reports_in_time_for_the_shortest_session(net):
+    server = net.server(A, **{"limits.session_timeout_min_ms": 4000})
+    proxy = net.proxy(A, tick_ms=60_000)
+    client = proxy.client(4000)
+    net.wait_pinging(10, client)
+    assert (client.timeout_ms, set(server.member.tree.sessions)) == (4000, {client.session_id})
+
+
+def test_reports_keep_up_with_a_tick_that_became_shorter(net):
+    server = net.server(A, tick_ms=200)
+    server.member.config = net.server(tick_ms=20_000).member.config
+    proxy = net.proxy(A)
+    restart(net, server, proxy, tick_ms=200)
+    client = proxy.client(400)
+    net.wait_pinging(2, client)
+    assert (client.timeout_ms, set(server.member.tree.sessions)) == (400, {client.session_id})
+
+
+def test_a_proxy_takes_no_larger_request_than_its_cluster(net):
+    net.server(A, **{"limits.frame_bytes": 2000})
+    larger, smaller = net.proxy(A, **{"limits.frame_bytes": 64 * MIB}), net.proxy(A, **{"limits.frame_bytes": 1024})
+    for proxy, size_bytes in (larger, 2000), (smaller, 1100):
+        assert proxy.ask(proxy.client(), create(1, b"/a", bytes(size_bytes))) == [(1, ErrorCode.BAD_ARGUMENTS)]
+
+
+def test_a_member_takes_no_command_that_the_other_members_could_not_receive(net):
+    server, proxy = net.server(A), net.proxy(A)
+    server.member.config = net.server(**CLUSTER).member.config
+    pipe, zxid = net.pipe_of(proxy), server.member.zxid
+    command = encode_command(0, 1, 1, 1, 1, b"", bytes(16 * MIB))
+    pipe.upstream_end.dataReceived(wire.encode_list(Kind.PROPOSE, [command]))
+    net.settle()
+    assert (pipe.is_lost, server.member.zxid) == (True, zxid)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "are_closed"),
+    [
+        ({"auth.super_digest": digest_id(b"root:old").decode()}, {}, (False, True)),
+        ({"auth.skip_acl": True}, {}, (True, True)),
+        ({}, {"auth.require": ["digest"]}, (True, False)),
+        ({"auth.skip_acl": True}, {"auth.skip_acl": True, "tick_ms": 3000}, (False, False)),
+    ],
+    ids=["superuser", "skip_acl", "require", "other"],
+)
+def test_rights_that_the_cluster_withdraws_end_at_each_proxy_of_a_chain(net, before, after, are_closed):
+    server = net.server(A, **before)
+    first = net.proxy(A, at=B)
+    clients = []
+    for proxy in first, net.proxy(B):
+        anonymous, root = proxy.client(), proxy.client()
+        proxy.ask(root, auth(b"digest", b"root:old"), get_data(1, b"/"))
+        clients += anonymous, root
+    restart(net, server, first, **after)
+    assert tuple(client.is_closed for client in clients) == are_closed * 2
+
+
+def test_they_end_for_streams_of_the_native_api_too(net):
+    server, proxy = net.server(A, **{"auth.skip_acl": True}), net.proxy(A)
+    proxy.site = ApiSite(proxy.member, net.clock)
+    proxy.site.start()
+    watcher = HttpClient(proxy, "192.0.2.7", "192.0.2.1")
+    watcher.send("watch?key=/a")
+    net.wait(1.5)
+    assert b"not_leader" not in watcher.transport.value()
+    restart(net, server, proxy)
+    net.wait(1.5)
+    assert b"access settings have changed" in watcher.transport.value()
