@@ -60,6 +60,12 @@ class Worker(Proxy):
     def _applied_index(self) -> int:
         return index_of(self.tree)
 
+    def _tick(self) -> None:
+        """After a live export it still has clients. They go to the parent: a cutover counts only a member's own."""
+        super()._tick()
+        if self.follows:
+            self.abort_clients(lambda connection: connection.live is not None)
+
     def _fatal(self, error: BaseException) -> None:
         """It exits even if it has other cells: a new process gets new copies."""
         FrontEnd._fatal(self, error)
