@@ -154,6 +154,17 @@ def test_writes_wait_while_the_upstreams_disk_is_full_and_later_ones_are_refused
     assert first.replies() == [(1, 0)]
 
 
+def test_a_resume_does_not_wait_behind_writes_for_a_full_disk(net):
+    server, proxy = net.server(A), net.proxy(A)
+    writer, reader, log = proxy.client(), proxy.client(), server.member.replica
+    log.writable, log.propose_attach = False, lambda command: log.collected.append(command) or True
+    assert proxy.ask(writer, create(1, b"/a")) == []
+    again = Client(proxy, "127.0.0.1")
+    again.shake(reader.session_id, reader.password)
+    net.settle()
+    assert again.established()
+
+
 def test_a_proxy_follows_another_cluster_only_with_a_majority_of_its_addresses(net):
     old = net.server(A)
     old.ask(old.client(), create(1, b"/old"))

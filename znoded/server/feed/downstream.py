@@ -232,7 +232,11 @@ class Downstream:
         self._held_bytes += sum(map(len, commands))
         if self._held_bytes > HELD_BYTES_LIMIT:
             raise JuteError(f"the proxy sent more than {HELD_BYTES_LIMIT} bytes of commands that have to wait")
-        self._held.extend([(kind, commands)] if kind is Kind.PROPOSE else [(kind, [each]) for each in commands])
+        held = [(kind, commands)] if kind is Kind.PROPOSE else [(kind, [each]) for each in commands]
+        if kind is Kind.ATTACH:  # a full disk may have room for it, and without it the client cannot even read
+            self._held.extendleft(reversed(held))
+        else:
+            self._held.extend(held)
         self._propose_held()
 
     def _propose_held(self) -> None:
