@@ -208,12 +208,21 @@ def test_resumes_do_not_count_twice_against_the_session_limit():
     assert house.client().session_id
 
 
-def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
+def test_one_client_that_reconnects_in_a_loop_is_no_storm(house):
     ((session_id, _),) = orphans(house, 1)
-    writers = [house.client() for _ in range(10)]
     attach = house.member.tree.sessions[session_id].attach
     for _ in range(STORM_ATTACHES):
         attach = next_attach(attach, 2, 0)
+        house.replica.propose([attach_session(0, session_id, attach, 10_000)])
+    house.replica.commit()
+    assert not house.member.has_storm
+
+
+def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
+    moved = orphans(house, STORM_ATTACHES)
+    writers = [house.client() for _ in range(10)]
+    for session_id, _ in moved:
+        attach = next_attach(house.member.tree.sessions[session_id].attach, 2, 0)
         house.replica.propose([attach_session(0, session_id, attach, 10_000)])
     house.replica.commit()
     for writer in writers:

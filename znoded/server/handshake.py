@@ -271,7 +271,7 @@ class Handshake:
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
         """A connection, here or at another member, took a session over, or may not."""
         member = self._member
-        self._resumes.attached()
+        self._resumes.attached(session_id)
         live = member.sessions.get(session_id)
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)

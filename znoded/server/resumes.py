@@ -17,7 +17,7 @@ from znoded.server.member_state import MemberState
 from znoded.server.session_reports import SessionReports, report_interval_ms
 from znoded.server.sessions import LiveSession
 
-#: A storm is so many resumes that wait here, or so many attaches in the cluster within `STORM_WINDOW_S`.
+#: A storm is so many resumes that wait here, or so many sessions attached in the cluster within `STORM_WINDOW_S`.
 STORM_WAITING = 100
 STORM_ATTACHES = 500
 #: It is over when neither was the case for so long.
@@ -44,7 +44,7 @@ class Resumes:
         self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
         self._is_sending = self._is_looking = False
         self._window_ends_s = self._storm_ends_s = 0.0
-        self._window_attaches = 0
+        self._window_sessions: set[int] = set()
         self.storm_count = 0
 
     def __len__(self) -> int:
@@ -77,15 +77,15 @@ class Resumes:
             connection.live.heard_ms = self._member.monotonic_ms()
         self._look_later()
 
-    def attached(self) -> None:
-        """An attach was applied, wherever its client is."""
+    def attached(self, session_id: int) -> None:
+        """An attach was applied, wherever its client is. One client that reconnects in a loop is no storm."""
         if not self._member.serving:
             return  # the log is replayed
         now_s = self._reactor.seconds()
         if now_s >= self._window_ends_s:
-            self._window_ends_s, self._window_attaches = now_s + STORM_WINDOW_S, 0
-        self._window_attaches += 1
-        if self._window_attaches >= STORM_ATTACHES:
+            self._window_ends_s, self._window_sessions = now_s + STORM_WINDOW_S, set()
+        self._window_sessions.add(session_id)
+        if len(self._window_sessions) >= STORM_ATTACHES:
             self._storm()
 
     def _storm(self) -> None:
