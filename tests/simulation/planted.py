@@ -135,8 +135,8 @@ def _commands_of_an_old_attach_apply() -> list[Plant]:
 
 def _attaches_of_two_processes_are_alike() -> list[Plant]:
     def change(init: Any) -> Any:
-        def unmarked(handshake: Any, member: Any) -> None:
-            init(handshake, member)
+        def unmarked(handshake: Any, *arguments: Any) -> None:
+            init(handshake, *arguments)
             handshake._mark = 0
             handshake._first_attach = handshake._next_attach(0)
 
