@@ -69,6 +69,18 @@ class ProxyView:
     version: str
 
 
+@dataclass(frozen=True, slots=True)
+class CellView:
+    """One of a proxy's several cells. `problem` says why it is not served."""
+
+    name: str
+    upstream: str | None
+    connections: int
+    tenants: int
+    znodes: int
+    problem: str | None
+
+
 @dataclass(slots=True)
 class ClusterView:
     """`term` is None unless an admin listener of a cluster was asked; then `members` may be incomplete."""
@@ -140,6 +152,27 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
         return []  # an older release
     return [
         ProxyView(each["name"], each["address"], _upstream(each), each["connections"], each["lag_ms"], each["version"])
+        for each in listed
+    ]
+
+
+def cells_of(admin: AdminClient) -> list[CellView]:
+    """Those of a proxy that has several, unless the URL is that of one cell. Raises ClickException."""
+    try:
+        listed = admin.json("GET", "/cells")["cells"]
+    except AdminError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []
+    return [
+        CellView(
+            each["name"],
+            each["upstream"] or None,
+            each["connections"],
+            each["tenants"],
+            each["znodes"],
+            each["fault"] or None,
+        )
         for each in listed
     ]
 

@@ -8,7 +8,16 @@ import click
 from rich.filesize import decimal
 
 from znoded.cli.admin_client import AdminClient, admin_options
-from znoded.cli.cluster_view import ClusterView, MemberView, ProxyView, cluster_options, look, proxies_of
+from znoded.cli.cluster_view import (
+    CellView,
+    ClusterView,
+    MemberView,
+    ProxyView,
+    cells_of,
+    cluster_options,
+    look,
+    proxies_of,
+)
 from znoded.cli.output import Coloured, counted, json_option, print_json, print_line, print_table
 from znoded.cli.zk_client import Connection, address_text
 
@@ -28,6 +37,7 @@ HEADINGS = (
     "HEALTH",
 )
 PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
+CELL_HEADINGS = ("CELL", "UPSTREAM", "CLIENTS", "TENANTS", "ZNODES", "HEALTH")
 _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
 
 
@@ -38,12 +48,14 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
     With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
-    with 1 unless all of them serve.
+    with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
     view = look(connection, admin)
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     is_healthy = (leader is not None or view.has_only_proxies) and not any(member.problem for member in view.members)
+    cells = cells_of(admin) if admin and view.has_only_proxies else []
+    is_healthy = is_healthy and not any(cell.problem for cell in cells)
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
@@ -56,18 +68,40 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             "failures_tolerated": spare,
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
+        servers |= {"cells": list(map(asdict, cells))} if cells else {}
         print_json({**head, **totals, **sizes, **servers})
         return int(not is_healthy)
+    if cells:
+        _print_cells(view.members[0], cells, is_healthy)
+    else:
+        _print_cluster(view, is_healthy, totals, *sizes.values())
+    if proxies:
+        _print_proxies(proxies)
+    return int(not is_healthy)
+
+
+def _print_cluster(
+    view: ClusterView, is_healthy: bool, totals: dict[str, int | None], size: int | None, limit: int | None
+) -> None:
     print_line(_headline(view, is_healthy), "green" if is_healthy else "red")
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
-    size, limit = sizes.values()
     if size is not None:
         facts.append(f"keyspace {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
     print_line(", ".join(facts))
     print_table(HEADINGS, map(_row, view.members))
-    if proxies:
-        _print_proxies(proxies)
-    return int(not is_healthy)
+
+
+def _print_cells(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> None:
+    served = sum(not cell.problem for cell in cells)
+    health = "healthy" if is_healthy else "degraded" if served else "unavailable"
+    headline = f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
+    print_line(headline, "green" if is_healthy else "red")
+    print_table(CELL_HEADINGS, map(_cell_row, cells))
+
+
+def _cell_row(cell: CellView) -> tuple[object, ...]:
+    health = Coloured(cell.problem, "red") if cell.problem else Coloured("ok", "green")
+    return cell.name, cell.upstream, cell.connections, cell.tenants, cell.znodes, health
 
 
 def _print_proxies(proxies: list[ProxyView]) -> None:
