@@ -206,6 +206,24 @@ def test_health_metrics_and_pages_cover_all_cells(tier):
     view = json.loads(tier.admin("/cells/west/ui/api/cluster")[1])["proxy"]
     assert (view["cell"], [each["name"] for each in view["cells"]]) == ("west", ["east", "west"])
     assert "billing" in tier.admin("/cells/west/ui/api/tenants")[1]
+    assert "which has no /members;" in tier.admin("/cells/west/members")[1]
+    assert "serves cell west, cluster " in tier.log()
+
+
+def test_status_lists_the_cells_unless_it_is_asked_about_one(tier):
+    url = f"http://127.0.0.1:{tier.proxy.admin_port}"
+    headline, *rows = Znoded().ok("status", "--admin", url).splitlines()
+    assert headline.endswith(" serves 2 of 2 cells")
+    assert [(row.split()[0], row.split()[-1]) for row in rows] == [("east", "ok"), ("west", "ok")]
+    assert "cells" not in json.loads(Znoded().ok("status", "--json", "--admin", f"{url}/cells/west"))
+
+
+@pytest.mark.parametrize(
+    ("auth", "text"), [((), "needs a login (401)"), (("--auth", "digest:super:no"), "refuses these credentials (403)")]
+)
+def test_a_move_tells_missing_credentials_from_wrong_ones(tier, auth, text):
+    east, west = (f"http://127.0.0.1:{cell.admin_port}" for cell in (tier.east, tier.west))
+    assert f"{east} {text}" in Znoded().fails("tenant", "move", "search", "--from", east, "--to", west, *auth)
 
 
 def test_a_move_and_back_behind_the_proxy_keeps_fencing_tokens_growing(tier):
@@ -283,6 +301,9 @@ def test_a_cell_that_is_down_or_hangs_does_not_stop_the_other(tmp_path):
         tier.west.stop()
         assert tier.api("txn", then=put("/maybe"))[0] == "placement_unknown"
         assert tier.api("session/create")[0] == "east"
+        wait_until(lambda: json.loads(tier.admin("/cells")[1])["cells"][1]["fault"])
+        done = Znoded()("status", "--json", "--admin", f"http://127.0.0.1:{tier.proxy.admin_port}")
+        assert (done.status, [bool(cell["problem"]) for cell in json.loads(done.out)["cells"]]) == (1, [False, True])
         assert tier.proxy.stop() == -signal.SIGTERM
         assert "Traceback" not in tier.log()
 

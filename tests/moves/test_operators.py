@@ -55,6 +55,12 @@ def test_a_move_that_cannot_succeed_freezes_nothing(source: MemoryCell, target: 
     assert source.placement == target.placement == NEVER_MOVED
 
 
+def test_swapped_addresses_are_named_as_the_mistake(source: MemoryCell, target: MemoryCell) -> None:
+    with pytest.raises(MoveFailed, match="t is at A, not at B; are --from and --to swapped"):
+        move(target, source)
+    assert source.placement == target.placement == NEVER_MOVED
+
+
 def test_a_znode_that_fits_no_command_is_named(source, target, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mover, "ITEM_BYTES_MOST", 100_000)
     with pytest.raises(MoveFailed, match="/t/a has 200"):

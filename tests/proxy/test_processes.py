@@ -141,7 +141,7 @@ def test_a_proxys_certificate_must_be_listed(tmp_path):
 
     with CellProcesses(tmp_path, lambda _number: tls(1) + '[proxy]\nhosts = ["proxy.invalid"]\n', size=2) as cell:
         refusal_of(ProxyProcess(tmp_path / "other", cell.peer_addresses, tls(3)), "is for billing.invalid; list")
-        refusal_of(ProxyProcess(tmp_path / "plain", cell.peer_addresses), "during the handshake")
+        refusal_of(ProxyProcess(tmp_path / "plain", cell.peer_addresses), "do both ends have [cell.tls]")
         with ProxyProcess(tmp_path / "proxy", cell.peer_addresses, tls(2)) as proxy, connected(proxy.address) as client:
             assert client.create("/a") == "/a"
 
@@ -162,6 +162,7 @@ def test_a_proxy_waits_for_an_upstream_that_starts_after_it(tmp_path):
 def test_a_client_port_given_as_upstream_is_named_as_the_mistake(tmp_path):
     with ServerProcess(tmp_path) as server:
         refusal_of(ProxyProcess(tmp_path / "proxy", [server.address]), "is this a peer port")
+        until(lambda: "was given this client port as a peer address" in server.log_path.read_text())
 
 
 @pytest.mark.parametrize(

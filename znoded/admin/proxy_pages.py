@@ -28,7 +28,7 @@ class AskAMember(Resource):
         """The same answer for every method."""
         request.setResponseCode(HTTPStatus.MISDIRECTED_REQUEST)
         request.setHeader(b"content-type", b"application/json")
-        error = f"this is a proxy, which has no /{request.prepath[0].decode()}; use the admin listener of a member"
+        error = f"this is a proxy, which has no /{request.prepath[-1].decode()}; use the admin listener of a member"
         return json.dumps({"error": error, "code": "not_a_member"}).encode() + b"\n"
 
 

@@ -9,6 +9,7 @@ import click
 from znoded.access.tls import settings_of
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
+from znoded.cli.output import counted
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
@@ -67,6 +68,8 @@ def _printable(text: str) -> str:
 
 def _summary(config: Config) -> Iterator[str]:
     yield from _proxy_summary(config) if config.is_proxy else _member_summary(config)
+    if workers := config.client.workers:
+        yield f"{counted(workers, 'worker')} on the client ports; each holds its own copy of the tree"
     yield "Listens for"
     rows = [(*_protection(key, endpoint, config), _where(endpoint)) for key, endpoint in listeners(config)]
     width = max(len(where) for _, _, where in rows)
@@ -78,18 +81,22 @@ def _proxy_summary(config: Config) -> Iterator[str]:
     if config.proxy.cells:
         yield from _cells_summary(config)
     else:
-        yield f"Proxy that follows {', '.join(config.proxy.upstream)}"
+        yield f"Proxy that follows {_upstream(config)}"
     yield "Unless this file sets them, session timeouts, required logins and the check of ACLs are the cluster's"
+
+
+def _upstream(config: Config) -> str:
+    """The addresses that a proxy follows, and what protects its connection to them."""
+    has_secret = config.proxy.secret_file or config.cell.secret_file or config.cell.secret
+    protection = f"{'TLS' if config.cell.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
+    return f"{', '.join(config.proxy.upstream)}; {protection}"
 
 
 def _cells_summary(config: Config) -> Iterator[str]:
     yield "Proxy that follows these cells"
     width = max(map(len, config.proxy.cells))
     for name in config.proxy.cells:
-        own = cell_config(config, name)
-        has_secret = own.proxy.secret_file or own.cell.secret_file or own.cell.secret
-        protection = f"{'TLS' if own.cell.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
-        yield f"  {name:<{width}}  {', '.join(own.proxy.upstream)}; {protection}"
+        yield f"  {name:<{width}}  {_upstream(cell_config(config, name))}"
     yield "Routes; the first that matches counts"
     rows = [*map(_route_row, config.proxy.routes), ("any other connection", f"cell {default_cell(config)}")]
     width = max(len(conditions) for conditions, _ in rows)

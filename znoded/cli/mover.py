@@ -181,8 +181,13 @@ class Mover:
         for cell, view in (self._source, source), (self._target, target):
             if view.obstacle:
                 raise MoveFailed(f"the cluster at {cell.url} cannot take part in a move: {view.obstacle}")
+        if not source.has_policy and target.has_policy:
+            raise MoveFailed(f"{name} is at {url}, not at {self._source.url}; are --from and --to swapped?")
         if not source.has_policy:
-            raise MoveFailed(f"there is no tenant {name} at {self._source.url}; znoded tenant set gives it a policy")
+            raise MoveFailed(
+                f"there is no tenant {name} at {self._source.url}; znoded tenant list shows its tenants, and "
+                "znoded tenant set makes a top-level znode one"
+            )
         if target.placement.is_unfinished:
             raise MoveFailed(
                 f"{url} has an unfinished move of {name}, in phase {target.placement.phase}, with the cluster at "

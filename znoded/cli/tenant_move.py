@@ -66,8 +66,9 @@ class AdminCell:
         if error.status == HTTPStatus.NOT_FOUND:
             return MoveFailed(f"{self.url} cannot move tenants: {flag} must name a member of znoded 0.3 or later")
         if error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and flag != "--admin":
+            what = "needs a login" if error.status == HTTPStatus.UNAUTHORIZED else "refuses these credentials"
             return MoveFailed(
-                f"{self.url} answers {error.status}: give its superuser ({flag}-auth digest:super:PASSWORD) or that "
+                f"{self.url} {what} ({error.status}): give its superuser ({flag}-auth digest:super:PASSWORD) or that "
                 f"member's operator token ({flag}-data-dir DIRECTORY)"
             )
         return error

@@ -201,7 +201,8 @@ class Connection:
                 raise exceptions.AuthFailedError
             if problems.refusals >= REFUSALS_PER_HOST * len(client.hosts) or time.monotonic() >= deadline_s:
                 cause = problems.last or f"no answer within {self.timeout_s:g} s"
-                raise click.ClickException(f"cannot connect to {hosts}: {cause}; check --hosts and the TLS options")
+                advice = "check --hosts and the TLS options, and the server's /readyz and log"
+                raise click.ClickException(f"cannot connect to {hosts}: {cause}; {advice}")
 
     def result(self, request: Any) -> Any:
         """The answer to one of Kazoo's `_async` calls. Its plain calls wait for ever for a server that is down."""

@@ -77,7 +77,7 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
     """Key and endpoint of all that this member listens at."""
     for key, endpoints in (("client.listen", config.client.listen), ("client.tls.listen", config.client.tls_listen)):
         yield from ((f"{key}[{index}]", endpoint) for index, endpoint in enumerate(endpoints))
-    if config.member in config.cell.members:
+    if config.member in config.cell.members and not config.is_proxy:
         yield "cell.listen" if config.cell.listen else f"cell.members.{config.member}.peer", config.peer_listen
     for name in ("admin", "metrics", "api", "proxy"):
         if endpoint := getattr(config, name).listen:

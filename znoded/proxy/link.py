@@ -23,7 +23,10 @@ from znoded.zab_raft.peers.pinning import Pinning
 
 #: What waits to be sent. Proposals have a window of their own, which is far smaller.
 QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
-HANDSHAKE_ENDED = "it closed the connection during the handshake; is this a peer port, of znoded 0.3 or later?"
+HANDSHAKE_ENDED = (
+    "it closed the connection during the handshake; is this a peer port of znoded 0.3 or later, not a client port, "
+    "and do both ends have [cell.tls] or neither?"
+)
 WRONG_SECRET = "the secrets differ: a proxy needs the proxy.secret_file of its upstream, or else its cell.secret_file"
 
 

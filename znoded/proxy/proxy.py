@@ -125,8 +125,9 @@ class Proxy(FrontEnd):
 
     def _log_start(self) -> None:
         log.info(
-            "Proxy {name} serves cluster {cluster}: {nodes} znodes, {sessions} sessions",
+            "Proxy {name} serves {cell}cluster {cluster}: {nodes} znodes, {sessions} sessions",
             name=self.name,
+            cell=f"cell {self.cell_name}, " if self.cell_name else "",
             cluster=self.upstream.cluster_id,
             nodes=len(self.tree.nodes),
             sessions=len(self.sessions),

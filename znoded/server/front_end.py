@@ -174,7 +174,7 @@ class FrontEnd(MemberState):
             log.warn(
                 "limits.connections is {limit}, but the open file limit leaves room for {room}: raise it "
                 "(LimitNOFILE= for systemd, ulimit -n for a shell)",
-                limit=self.limits.connections,
+                limit=self.limits.connections or "0 (no limit)",
                 room=room,
             )
 

@@ -33,6 +33,7 @@ from znoded.tree.sessions import (
     next_attach,
     password_if_not_over,
 )
+from znoded.zab_raft.peers.handshake import is_handshake
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 #: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
@@ -118,6 +119,9 @@ class Handshake:
             return b""
         if len(data) < 4 + length:
             connection.keep(data, 4 + length)
+            return b""
+        if is_handshake(data, 4):
+            self._member.cut_off(connection, "is a proxy or a member that was given this client port as a peer address")
             return b""
         try:
             request = ConnectRequest.decode(Reader(data, 4, 4 + length))
