@@ -1,4 +1,4 @@
-# A cluster of three as a StatefulSet (see docs/deployment.md). Clients connect to znoded:2181.
+# A cluster of three as a StatefulSet (see docs/deployment.md, also for proxies). Clients connect to znoded:2181.
 #   kubectl create secret generic znoded --from-literal=cell.secret="$(openssl rand -hex 32)"
 #   kubectl apply -f conf/kubernetes.yaml
 

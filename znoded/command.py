@@ -62,7 +62,7 @@ class _Subcommands(click.Group):
 @click.group(cls=_Subcommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
 @click.version_option(__version__, message="znoded %(version)s")
 def _znoded() -> None:
-    """Operate a znoded cluster. To run a server: twistd -n --pidfile= znoded."""
+    """Operate a znoded cluster. To run a server: twistd -n --pidfile= znoded (or znoded-proxy)."""
 
 
 def main(arguments: list[str] | None = None) -> int:
