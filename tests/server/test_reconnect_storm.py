@@ -194,7 +194,9 @@ def test_a_client_that_gave_up_in_the_backlog_is_heard_and_costs_no_attach(house
     reports(house)
     client, transport = connected(house)
     client.close()
-    select.select([transport], [], [], 30)
+    closed = select.poll()  # not select(), which refuses the high descriptors of a long test run
+    closed.register(transport, select.POLLIN)
+    assert closed.poll(30_000)
     house.member.pipeline.serve([(transport.protocol, connect_request(*late))])
     house.clock.advance(0)
     assert reports(house) == [{late[0]}]

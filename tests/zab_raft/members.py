@@ -26,7 +26,7 @@ def standalone_replica(
 ) -> Replica:
     """The replica of a member without peers, not started."""
     options = CellOptions(storage, Roster(), founding_table(Roster()))
-    return Replica(reactor, options, machine, on_fatal, partial(make_peers, parse({}), reactor), files)
+    return Replica(reactor, options, machine, on_fatal, partial(make_peers, parse({}), reactor, machine), files)
 
 
 def commands_in_log(log_path: Path, checkpoint_index: int = 0, checkpoint_term: int = 0) -> list[bytes]:
