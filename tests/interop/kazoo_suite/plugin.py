@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from tests.interop.kazoo_suite import cluster
+from tests.interop.kazoo_suite.fair_condition import FairCondition
 
 SIZE_VARIABLE = "ZOOKEEPER_CLUSTER_SIZE"
 
@@ -97,6 +98,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     config.hook.pytest_deselected(items=[item for item in items if listed_name(item) in names])
     items[:] = [item for item in items if listed_name(item) not in names]
     for item in items:
+        if listed_name(item).startswith("test_lock.py::KazooLockTests::"):
+            item.cls.make_condition = staticmethod(FairCondition)
         if listed_name(item) in TRIED_AGAIN:
             item.add_marker(pytest.mark.flaky(reruns=TRIES - 1))
 
