@@ -32,6 +32,7 @@ from znoded.tree.sessions import (
     attach_member,
     next_attach,
     password_if_not_over,
+    shared,
 )
 from znoded.zab_raft.peers.handshake import is_handshake
 
@@ -258,7 +259,7 @@ class Handshake:
                 connection.abort()
             return
         session = member.tree.sessions[session_id]
-        live = member.sessions.add(session_id, session.timeout_ms, member.monotonic_ms(), attach)
+        live = member.sessions.add(session_id, session.timeout_ms, shared(member.monotonic_ms()), session.attach)
         self._let_in(live, session.password)
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:

@@ -27,6 +27,12 @@ SESSION_NUMBER_BITS = 56
 AT_A_PROXY = 255
 
 
+@lru_cache(maxsize=256)
+def shared(number: int) -> int:
+    """One object for a number that many sessions have. Every member and proxy keeps every session."""
+    return number
+
+
 class Session:
     """A session. `attach` grows each time a connection takes it over; `sequence` counts its commands within an attach.
 
@@ -37,9 +43,9 @@ class Session:
 
     def __init__(self, id: int, timeout_ms: int, password: bytes, attach: int, sequence: int = 0) -> None:
         self.id = id
-        self.timeout_ms = timeout_ms
+        self.timeout_ms = shared(timeout_ms)
         self.password = password
-        self.attach = attach
+        self.attach = shared(attach)
         self.sequence = sequence
         #: The paths of its ephemerals; None until it has had one, to keep idle sessions small.
         self.ephemerals: set[bytes] | None = None
