@@ -10,6 +10,8 @@ from contextlib import contextmanager
 #: A wait without a timeout misses a signal that comes just before it, or that another thread receives.
 SIGNAL_CHECK_S = 0.2
 
+_received: list[int] = []
+
 
 @contextmanager
 def interrupted_by_sigterm() -> Iterator[None]:
@@ -17,8 +19,20 @@ def interrupted_by_sigterm() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    before = signal.signal(signal.SIGTERM, _interrupt)
     try:
         yield
     finally:
         signal.signal(signal.SIGTERM, before)
+        _received.clear()
+
+
+def raise_if_terminated() -> None:
+    """For a loop that never ends: Python drops the exception of a signal that arrives during a finalizer."""
+    if _received:
+        raise KeyboardInterrupt
+
+
+def _interrupt(number: int, _frame: object) -> None:
+    _received.append(number)
+    raise KeyboardInterrupt

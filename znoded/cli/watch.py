@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Iterator
 from itertools import islice
-from queue import Empty, SimpleQueue
+from queue import Empty, Queue
 from typing import Any, NamedTuple
 
 import click
@@ -15,7 +15,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState
 
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
-from znoded.cli.signals import SIGNAL_CHECK_S
+from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
 from znoded.cli.tree_reader import child_path
 from znoded.cli.zk_client import Connection, about, connection_options, failure, path_argument, pipelined
 
@@ -70,8 +70,8 @@ class Watcher:
         #: Path -> its czxid, its mzxid and its children's paths.
         self._seen: dict[str, tuple[int, int, set[str]]] = {}
         self._denied: set[str] = set()
-        self._stale: SimpleQueue[str] = SimpleQueue()
-        self._states: SimpleQueue[str] = SimpleQueue()
+        self._stale: Queue[str] = Queue()
+        self._states: Queue[str] = Queue()
         client.add_listener(self._state_changed)
 
     def begin(self) -> Event:
@@ -82,6 +82,7 @@ class Watcher:
     def changes(self) -> Iterator[Event]:
         """Never ends."""
         while True:
+            raise_if_terminated()
             try:
                 stale = {self._stale.get(timeout=SIGNAL_CHECK_S): None}
             except Empty:
