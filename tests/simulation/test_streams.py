@@ -26,7 +26,7 @@ from znoded.api.streams import WatchStream
 
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
 #: Seeds that found something once.
-FAILED_SEEDS = (139,)
+FAILED_SEEDS = (139, 1130)
 
 
 @pytest.mark.parametrize("seed", [*FAILED_SEEDS, *range(SEEDS)])

@@ -456,6 +456,7 @@ class Replica(Driver):
             return
         self._events.leader_disconnected()
         self._replace_leader(node)
+        self._guarded(self._look_at_leader, node)  # the same leader may be back within this turn, over a new connection
         self._wake()
 
     def unreachable(self, raft_id: int) -> None:
