@@ -9,6 +9,8 @@ from urllib.request import urlopen
 
 from kazoo.client import KazooClient
 
+from znoded.workers.messages import HEARTBEAT_S
+
 DEADLINE_S = 45
 
 
@@ -67,11 +69,20 @@ def spread(admin_port):
 
 def wait_for_spread(admin_port, count):
     """Until so many connections are open: how they are spread."""
-    return wait_until(lambda: sum(counts := spread(admin_port)) == count and counts)
+    found = wait_until(lambda: sum(counts := spread(admin_port)) == count and counts)
+    if not count:
+        _let_the_parent_count()
+    return found
 
 
 def wait_for_workers(admin_port, count):
     wait_until(lambda: metrics(admin_port).get("workers_serving") == count)
+    _let_the_parent_count()
+
+
+def _let_the_parent_count():
+    """It places connections by counts that it renews once a heartbeat, so closed ones weigh until then."""
+    time.sleep(2 * HEARTBEAT_S)
 
 
 def worker_pids(log_path):
