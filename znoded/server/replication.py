@@ -84,10 +84,15 @@ def make_peers(
 
 def peer_port_is_open(config: Config) -> bool:
     """Whether other machines can reach the peer port with neither a secret nor a certificate."""
+    return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
+
+
+def is_unprotected(config: Config, endpoint: str) -> bool:
+    """The same for any endpoint at which the cluster's secret and TLS apply."""
     cell = config.cell
-    if not cell.members or cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
+    if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
         return False
-    place = place_of(config.peer_listen)
+    place = place_of(endpoint)
     return place is not None and place.interface != LOCALHOST and not is_loopback(place.interface)
 
 

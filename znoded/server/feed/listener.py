@@ -8,11 +8,9 @@ from typing import Any
 from twisted.logger import Logger
 
 from znoded.config import Config
-from znoded.config.values import place_of
-from znoded.net.hosts import LOCALHOST, is_loopback
 from znoded.net.listen import Listener, listen
 from znoded.net.tls_transport import TlsFactory
-from znoded.server.replication import peer_tls, proxy_door
+from znoded.server.replication import is_unprotected, peer_tls, proxy_door
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
@@ -61,10 +59,7 @@ async def listen_for_proxies(reactor: Any, config: Config, feed: Proxies) -> Lis
     endpoint, cell = config.proxy.listen, config.cell
     if not endpoint:
         return None
-    place = place_of(endpoint)
-    is_local = place is None or place.interface == LOCALHOST or is_loopback(place.interface)
-    has_secret = config.proxy.secret_file or cell.secret_file or cell.secret
-    if not (is_local or has_secret or (cell.tls and cell.tls.authenticates)):
+    if not config.proxy.secret_file and is_unprotected(config, endpoint):
         log.warn(
             "the port for proxies ({endpoint}) has no authentication: whoever reaches it can read and change all "
             "data; set proxy.secret_file, or [cell.tls] with certificates required",
