@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import itertools
 import os
 import re
@@ -22,22 +23,27 @@ START_TIMEOUT_S = 30.0
 STOP_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
 
-
 #: Below those that Linux gives to connections: one of these would be taken again before a server listens on it.
-#: Each parallel worker has its own share. The drills and benchmarks take fixed ports above these.
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-PORTS = range(15_000 + _WORKER, 25_000, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
-#: Where each process of a test run begins: they start their servers at the same time.
+#: The drills and benchmarks take fixed ports above these.
+PORTS = range(15_000, 25_000)
+#: Byte N is locked by the process that reserved port N. Not under TMPDIR, which differs between nested test runs.
+_reservations = os.open(f"/tmp/znoded-test-ports-{os.getuid()}", os.O_WRONLY | os.O_CREAT, 0o600)
+#: Each process begins at another port, so that it seldom has to skip those of others.
 _places = itertools.count(os.getpid() * 997)
 
 
 def free_port() -> int:
-    """A loopback port that nothing listens on now, and that was not asked for just before."""
-    while True:
-        port = PORTS[next(_places) % len(PORTS)]
+    """A loopback port that nothing listens on, reserved for this process until it ends.
+
+    The reservation keeps other tests off the port before its server has started and while the server is stopped.
+    """
+    for place in itertools.islice(_places, len(PORTS)):
+        port = PORTS[place % len(PORTS)]
         with socket.socket() as probe, suppress(OSError):
+            fcntl.lockf(_reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             probe.bind(("127.0.0.1", port))
             return port
+    raise RuntimeError(f"all ports from {PORTS[0]} to {PORTS[-1]} are in use or reserved")
 
 
 class ServerProcess:

@@ -13,6 +13,7 @@ import pytest
 from bench import driver
 from bench.driver import BackgroundLoad, DriverError, NullServer, load
 from tests.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE, GET_DATA, SET_DATA, FakeServer
+from tests.server_process import free_port
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 
@@ -169,17 +170,12 @@ def test_a_wrong_command_line_explains_itself(arguments: list[str]) -> None:
     assert "usage: load HOST:PORT" in run.stderr
 
 
-def test_the_null_server_answers_everything(free_port: int) -> None:
-    with NullServer(free_port, size_bytes=20):
+def test_the_null_server_answers_everything() -> None:
+    port = free_port()
+    with NullServer(port, size_bytes=20):
         for mode in ("get", "set", "mixed", "create"):
-            assert load(free_port, mode, connections=5, depth=4, seconds=0.1, warm_up=0)["requests"] > 0
-        assert load(free_port, "fanout", connections=5, seconds=0.1, warm_up=0)["requests"] > 0
-
-
-@pytest.fixture
-def free_port() -> int:
-    with FakeServer() as closed:
-        return closed.port
+            assert load(port, mode, connections=5, depth=4, seconds=0.1, warm_up=0)["requests"] > 0
+        assert load(port, "fanout", connections=5, seconds=0.1, warm_up=0)["requests"] > 0
 
 
 def test_the_histogram_is_right_within_one_percent(tmp_path: Path) -> None:

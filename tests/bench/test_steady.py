@@ -19,16 +19,12 @@ from bench import driver
 from bench.driver import DriverError, load, steady
 from bench.run import main
 from bench.znoded import Znoded
+from tests.server_process import free_port
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 
 SHORT = {"sessions": 12, "watches": 3, "reads": 400, "writes": 100, "keys": 20, "seconds": 0.6, "warm_up": 0}
 FAULTS = ("failed", "unanswered", "expired_sessions", "lost_sessions", "missed_events", "unexpected_events")
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
 
 
 @pytest.fixture(scope="module")
