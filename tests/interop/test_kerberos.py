@@ -233,6 +233,7 @@ def test_wrong_and_expired_tickets_are_refused_and_logged(realm, cluster):
     assert "other/localhost" in text
     assert "only Kerberos is configured" in text
     assert "Ticket expired" in text
+    assert "refused: not a Kerberos token" in text
 
 
 def test_the_admin_listener_takes_negotiate(realm):

@@ -102,6 +102,8 @@ def _library(what_failed: str) -> Iterator[Any]:
     except gssapi.exceptions.GSSError as error:
         is_minor = bool(error.min_code)
         why = "; ".join(error.get_all_statuses(error.min_code if is_minor else error.maj_code, not is_minor))
+        if why == os.strerror(0):  # MIT's library says "Success" of a token that none of its mechanisms knows
+            why = "not a Kerberos token"
         raise KerberosFailure(f"{what_failed}: {printable(why)}") from error
     except (gssapi.exceptions.GeneralError, ValueError) as error:
         raise KerberosFailure(f"{what_failed}: {printable(str(error))}") from error
