@@ -6,7 +6,7 @@ import random
 from types import SimpleNamespace
 
 import pytest
-from twisted.logger import capturedLogs
+from twisted.logger import capturedLogs, formatEvent
 
 from tests.jute.factory import i4, request, string
 from tests.proxy.harness import Net, Site
@@ -192,6 +192,16 @@ def test_a_failed_copy_ends_only_its_own_cell(network, cells, failing, port):
     assert leaving.is_closed
     assert "restart the proxy to serve this cell again" in proxy.fault
     assert front.ask(staying, set_data(1, b"/")) == front.ask(front.client(port), set_data(1, b"/")) == [(1, 0)]
+
+
+def test_the_log_names_the_cell_whose_clients_are_disconnected(network, cells):
+    front = Front(network)
+    del network.listening["b:1"]
+    with capturedLogs() as events:
+        front.pipe("b").lose()
+        network.wait(6)
+    (line,) = (line for line in map(formatEvent, events) if line.startswith("no leader"))
+    assert line.endswith("closing client connections of cell b")
 
 
 def test_two_names_for_one_cluster_are_logged_once(network):

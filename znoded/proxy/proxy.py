@@ -56,8 +56,7 @@ class Proxy(FrontEnd):
         self._readiness = Readiness(reactor, self.upstream.confirm_reads, self._missing)
         #: Called when the client ports are open, which may be long before there is an upstream.
         self.on_listening: Callable[[], None] = lambda: None
-        #: Where the process has several cells: the name of this one, and the proxies of all.
-        self.cell_name = ""
+        #: Where the process has several cells: the proxies of all.
         self.cells: Mapping[str, Proxy] = {}
         self._failure = ""
 

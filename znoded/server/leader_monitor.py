@@ -51,8 +51,9 @@ class LeaderMonitor:
         if not member.is_cut_off and now_ms - self._leaderless_since_ms > patience_ms:
             member.is_cut_off = True
             log.warn(
-                "no leader for {ms} ms (quorum lost or network partition); closing client connections",
+                "no leader for {ms} ms (quorum lost or network partition); closing client connections{of_cell}",
                 ms=now_ms - self._leaderless_since_ms,
+                of_cell=self._of_cell,
             )
             member.abort_clients(lambda connection: not connection.is_serializable or connection.state is State.OPENING)
         if member.is_cut_off:
@@ -67,10 +68,15 @@ class LeaderMonitor:
         before, self._stall = self._stall, self._member.backend.stall
         if self._stall:
             if not before:
-                log.error("Closing client connections: {stall}", stall=self._stall)
+                log.error("Closing client connections{of_cell}: {stall}", of_cell=self._of_cell, stall=self._stall)
             self._member.abort_clients(lambda connection: connection.state in (State.OPENING, State.OPEN))
         elif before:
-            log.info("This member has caught up and serves clients again")
+            kind = "proxy" if self._member.config.is_proxy else "member"
+            log.info("This {kind} has caught up and serves clients{of_cell} again", kind=kind, of_cell=self._of_cell)
+
+    @property
+    def _of_cell(self) -> str:
+        return f" of cell {self._member.cell_name}" if self._member.cell_name else ""
 
     def _risks_its_session(self, connection: ClientConnection) -> bool:
         if connection.live is None or connection.is_serializable:

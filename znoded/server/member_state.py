@@ -65,6 +65,8 @@ class MemberState:
     words: Words
     #: Whether it is a part of another process' server, which then logs what concerns the whole.
     is_worker = False
+    #: Which cell it serves, where a proxy has several.
+    cell_name = ""
 
     def __init__(self, config: Config, reactor: Any, backend: Backend) -> None:
         self.config = config
