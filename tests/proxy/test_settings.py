@@ -1,6 +1,9 @@
 """A proxy's own settings beside its cluster's, and a cluster whose settings change while proxies follow it."""
 
+import re
+
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from tests.api.harness import HttpClient
 from tests.server.harness import create, get_data
@@ -42,6 +45,16 @@ def test_reports_keep_up_with_a_tick_that_became_shorter(net):
     client = proxy.client(400)
     net.wait_pinging(2, client)
     assert (client.timeout_ms, set(server.member.tree.sessions)) == (400, {client.session_id})
+
+
+def test_the_audit_log_of_a_proxy_is_turned_on_and_off_with_that_of_its_cluster(net):
+    server, proxy = net.server(A), net.proxy(A)
+    client = proxy.client()
+    with capturedLogs() as events:
+        for number, is_on in enumerate((False, True, False, True)):
+            restart(net, server, proxy, **{"audit.enabled": is_on})
+            proxy.ask(client, create(1, b"/%d" % number))
+    assert re.findall(r"znode=(\S+)", "\n".join(map(formatEvent, events))) == ["/1", "/3"]
 
 
 def test_a_proxy_takes_no_larger_request_than_its_cluster(net):

@@ -137,11 +137,9 @@ class Proxy(FrontEnd):
     def inherit(self, settings: Mapping[str, Any]) -> None:
         """Put the settings of an upstream in force. Raises ConfigError."""
         before, config = self.config, inherit(self._own_config, self._own_keys, settings)
-        if config.audit.enabled and self.delivery.auditor is None:
-            self.config = config
-            self.delivery.auditor = Auditor(self)
         self.words.allow(config.words.allow)
         self.config = self.upstream.config = config
+        self.delivery.auditor = (self.delivery.auditor or Auditor(self)) if config.audit.enabled else None
         self.limits = config.limits
         self.pipeline.limit_frames(config.limits.frame_bytes)
         if not self.serving or settings_of(config) == settings_of(before):
