@@ -94,9 +94,9 @@ final class CountChecks {
 
     private static void barrier() throws Exception {
         try (Curator curator = new Curator()) {
-            DistributedBarrier gate = new DistributedBarrier(curator.client(), "/barriers/single");
+            DistributedBarrier gate = new DistributedBarrier(curator.client(), "/barrier");
             gate.setBarrier();
-            DistributedBarrier waiter = new DistributedBarrier(curator.client(), "/barriers/single");
+            DistributedBarrier waiter = new DistributedBarrier(curator.client(), "/barrier");
             Checks.that(!waiter.waitOnBarrier(300, TimeUnit.MILLISECONDS), "closed");
             Future<Boolean> through = Executors.newSingleThreadExecutor().submit(() -> waiter.waitOnBarrier(Curator.WAIT_SECONDS, TimeUnit.SECONDS));
             gate.removeBarrier();
@@ -108,12 +108,16 @@ final class CountChecks {
         try (Curator curator = new Curator()) {
             int members = 3;
             AtomicInteger entered = new AtomicInteger();
+            CountDownLatch inside = new CountDownLatch(members);
             CountDownLatch left = new CountDownLatch(members);
             curator.concurrently(members, client -> {
-                DistributedDoubleBarrier barrier = new DistributedDoubleBarrier(client, "/barriers/double", members);
+                DistributedDoubleBarrier barrier = new DistributedDoubleBarrier(client, "/double-barrier", members);
                 entered.incrementAndGet();
                 Checks.that(barrier.enter(Curator.WAIT_SECONDS, TimeUnit.SECONDS), "entered");
                 Checks.equal(members, entered.get(), "nobody is through before everybody came");
+                // Curator's enter() can wait for ever if the others have left before it counts them.
+                inside.countDown();
+                inside.await();
                 Checks.that(barrier.leave(Curator.WAIT_SECONDS, TimeUnit.SECONDS), "left");
                 left.countDown();
             });

@@ -2,10 +2,11 @@ import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletionService;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import org.apache.curator.RetryPolicy;
 import org.apache.curator.framework.CuratorFramework;
@@ -94,7 +95,7 @@ final class Curator implements AutoCloseable {
         return client;
     }
 
-    /** Runs the same work in several threads at once, each with a client of its own, and waits for all of them. */
+    /** Runs the same work in several threads at once, each with a client of its own, and waits for all or the first failure. */
     void concurrently(int threads, ClientWork work) throws Exception {
         ExecutorService pool = Executors.newFixedThreadPool(threads);
         try {
@@ -106,8 +107,10 @@ final class Curator implements AutoCloseable {
                     return null;
                 });
             }
-            for (Future<Void> done : pool.invokeAll(tasks)) {
-                done.get();
+            CompletionService<Void> ended = new ExecutorCompletionService<>(pool);
+            tasks.forEach(ended::submit);
+            for (int i = 0; i < threads; i++) {
+                ended.take().get();
             }
         } finally {
             pool.shutdownNow();

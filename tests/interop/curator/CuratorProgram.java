@@ -5,6 +5,9 @@ import java.util.Arrays;
  *
  * <p>With the system property `tries`, servers may be killed meanwhile: operations are tried for longer, and each check
  * so many times.
+ *
+ * <p>Checks share no parent that is a container: once empty, it could be swept while Curator makes the next one's path,
+ * which fails with NoNode, as it does with ZooKeeper.
  */
 final class CuratorProgram {
     public static void main(String[] arguments) throws Exception {

@@ -24,7 +24,7 @@ final class LeaderChecks {
         try (Curator curator = new Curator()) {
             List<LeaderLatch> waiting = new ArrayList<>();
             for (int i = 0; i < 3; i++) {
-                LeaderLatch latch = new LeaderLatch(curator.client(), "/leaders/latch", "member-" + i);
+                LeaderLatch latch = new LeaderLatch(curator.client(), "/leader-latch", "member-" + i);
                 latch.start();
                 waiting.add(latch);
             }
@@ -48,12 +48,12 @@ final class LeaderChecks {
             List<LeaderSelector> selectors = new ArrayList<>();
             for (int i = 0; i < 3; i++) {
                 String id = "member-" + i;
-                LeaderSelector selector = new LeaderSelector(curator.client(), "/leaders/selector", new LeaderSelectorListenerAdapter() {
+                LeaderSelector selector = new LeaderSelector(curator.client(), "/leader-selector", new LeaderSelectorListenerAdapter() {
                     @Override
                     public void takeLeadership(CuratorFramework client) throws Exception {
                         two.compareAndSet(false, leaders.incrementAndGet() != 1);
                         led.add(id);
-                        client.checkExists().forPath("/leaders/selector");
+                        client.checkExists().forPath("/leader-selector");
                         leaders.decrementAndGet();
                     }
                 });
@@ -71,7 +71,7 @@ final class LeaderChecks {
     private static void selectorInterrupted() throws Exception {
         try (Curator curator = new Curator()) {
             AtomicBoolean interrupted = new AtomicBoolean();
-            LeaderSelector selector = new LeaderSelector(curator.client(), "/leaders/interrupted", new LeaderSelectorListenerAdapter() {
+            LeaderSelector selector = new LeaderSelector(curator.client(), "/leader-interrupted", new LeaderSelectorListenerAdapter() {
                 @Override
                 public void takeLeadership(CuratorFramework client) throws Exception {
                     try {

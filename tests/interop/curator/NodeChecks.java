@@ -126,17 +126,17 @@ final class NodeChecks {
         try (Curator curator = new Curator()) {
             CuratorFramework other = curator.client();
             long ttlMs = 1_500;
-            PersistentTtlNode node = new PersistentTtlNode(curator.client(), "/persistent/ttl", ttlMs, "x".getBytes());
+            PersistentTtlNode node = new PersistentTtlNode(curator.client(), "/persistent-ttl", ttlMs, "x".getBytes());
             node.start();
             Checks.that(node.waitForInitialCreate(Curator.WAIT_SECONDS, TimeUnit.SECONDS), "created");
-            Stat parent = other.checkExists().forPath("/persistent/ttl");
+            Stat parent = other.checkExists().forPath("/persistent-ttl");
             Checks.equal(0L, parent.getEphemeralOwner(), "owner of the container");
-            Checks.eventually("it has its TTL child", () -> other.checkExists().forPath("/persistent/ttl").getNumChildren() == 1);
-            String child = "/persistent/ttl/" + other.getChildren().forPath("/persistent/ttl").get(0);
+            Checks.eventually("it has its TTL child", () -> other.checkExists().forPath("/persistent-ttl").getNumChildren() == 1);
+            String child = "/persistent-ttl/" + other.getChildren().forPath("/persistent-ttl").get(0);
             long mtime = other.checkExists().forPath(child).getMtime();
             Checks.eventually("kept alive beyond its TTL", () -> other.checkExists().forPath(child).getMtime() > mtime + ttlMs);
             node.close();
-            Checks.eventually("swept after close", () -> other.checkExists().forPath("/persistent/ttl") == null);
+            Checks.eventually("swept after close", () -> other.checkExists().forPath("/persistent-ttl") == null);
         }
     }
 
