@@ -131,6 +131,7 @@ def test_the_inherited_superuser_is_its_operator_and_a_members_token_is_not(tier
 
 def test_status_of_the_cluster_lists_the_proxies_with_their_clients(tier):
     znoded = Znoded(admin_port=tier.cell[0].admin_port)
+    until(lambda: znoded("status").out, lambda text: "2 proxies with 0 clients\n" in text)  # none of an earlier test
     with connected(tier.leaf.address):
         text = until(lambda: znoded("status").out, lambda text: "2 proxies with 1 client\n" in text)
     rows = [line.split("\t") for line in text.splitlines()[-2:]]

@@ -103,8 +103,10 @@ def test_a_session_cannot_touch_the_tenant_of_another_cell(tier):
             client.get_children_async("/fresh"),
         ]
         assert pipelined[-1].get() == ["child"]
+        assert all(each.wait(30) for each in pipelined)  # Kazoo completes a create on another thread, perhaps later
         assert [type(each.exception) for each in pipelined[:5]] == [type(None), *[NoAuthError] * 4]
         assert "billing" not in client.get_children("/")
+        assert "billing" not in client.get_children("/zookeeper/tenants")
         assert client.get_children("/search") == ["b"]
     assert "its session is in cell east, and the path is a tenant's in cell west" in tier.log()
 
