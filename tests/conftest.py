@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -15,6 +16,9 @@ from tests.server_process import ServerProcess
 # A busy machine is no failure: time is not judged, and what fails prints how to repeat it.
 settings.register_profile("znoded", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("znoded")
+
+# A shell's background job ignores SIGINT, and so would every process that a test starts and interrupts.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 #: What looks like a PEM file with a block of this label.
 PEM = "-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n"

@@ -206,10 +206,8 @@ def test_the_table_is_made_in_a_pipeline(guard: FencingGuard, database: Database
 
 
 @pytest.mark.parametrize("server", [pytest.param("postgresql", marks=pytest.mark.interop)], indirect=True)
-def test_who_waits_for_the_table_may_be_interrupted(database: Database, request: pytest.FixtureRequest) -> None:
+def test_who_waits_for_the_table_may_be_interrupted(database: Database) -> None:
     """What interrupted it is told, not what could not be done after it. SQLite lets nobody interrupt who waits."""
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job ignores it
-    request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
     guard = FencingGuard(database.paramstyle, "tokens_of_one")
     with closing(database.connect()) as first, closing(database.connect()) as second:
         guard.create_table(first)
