@@ -13,11 +13,14 @@ from twisted.logger import Logger, capturedLogs, formatEvent
 
 from tests.cell_processes import CellProcesses
 from tests.net.twistd import FOREGROUND, client, command, loopback, running, wait_until, word
+from tests.server.harness import House
+from tests.server.test_cell_member import FollowingReplica
 from tests.server_process import free_port
 from znoded.net.histogram import Histogram
 from znoded.net.json_log import json_line
 from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import Measured, SlowLog
+from znoded.tree.commands import HEAD
 
 JSON = 'tick_ms = 500\n[logging]\nformat = "json"\n'
 #: Keeps the test's messages out of the machine's syslog.
@@ -63,6 +66,21 @@ def test_slow_operations_are_logged_at_most_every_ten_seconds():
 def test_a_damaged_report_of_addresses_does_no_harm():
     entry = struct.pack(">qqB", 7, 1, 3)
     assert addresses_in(ADDRESSES + entry + b"a\nb" + entry + b"::1" + entry[:5]) == [(7, 1, ""), (7, 1, "::1")]
+
+
+def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_is_kept(monkeypatch):
+    monkeypatch.setattr("tests.server.harness.HandReplica", FollowingReplica)
+    house = House()
+    late = house.connect()
+    late.shake()
+    house.clock.advance(0.01)
+    (command,) = house.replica.collected
+    _, session_id, attach, *_ = HEAD.unpack_from(command)
+    house.member.told(ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
+    house.clock.advance(1)
+    house.replica.commit()
+    house.clock.advance(1)
+    assert house.member.sessions.get(session_id).address == "::1"
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.net.wall_clock import wall_ms
 from znoded.server.backups import Backups
-from znoded.server.expiry_log import ADDRESSES, addresses_in
+from znoded.server.expiry_log import ADDRESSES, ReportedAddresses
 from znoded.server.front_end import DRAINING, FrontEnd
 from znoded.server.member_figures import MemberFigures
 from znoded.server.member_state import tree_options
@@ -58,6 +58,7 @@ class Member(FrontEnd):
         self.backups = Backups(reactor, self.replica, self.tree)
         self._readiness = Readiness(reactor, self.replica.confirm_reads, self._missing)
         self._roster = CellRoster(self.tree)
+        self._addresses = ReportedAddresses(self.sessions)
 
     # ---- what operators are told
 
@@ -100,6 +101,7 @@ class Member(FrontEnd):
 
     def _tick(self) -> None:
         super()._tick()
+        self._addresses.applied(self.replica.applied_index)
         self.figures.cluster_proxies.tick(self.monotonic_ms())
 
     # ---- CellMachine
@@ -161,9 +163,7 @@ class Member(FrontEnd):
     def told(self, payload: bytes) -> None:
         """CellMachine: another member heard these sessions, or reports the addresses of its clients."""
         if payload.startswith(ADDRESSES):
-            for session_id, attach, address in addresses_in(payload):
-                if (live := self.sessions.get(session_id)) is not None and attach >= live.address_attach:
-                    live.address, live.address_attach = address, attach
+            self._addresses.reported(payload, self.replica.last_index)
             return
         now_ms = self.monotonic_ms()
         for session_id in sessions_in(payload):
