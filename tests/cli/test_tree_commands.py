@@ -4,13 +4,17 @@ import json
 import signal
 
 import pytest
+from click import ClickException
+from kazoo.protocol.states import KeeperState
 
 from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN, TreeCommands
 from tests.interop.certificates import make_certificates
 from tests.server_process import ServerProcess, free_port
+from tests.workers.processes import wait_until
 from znoded import __version__
 from znoded.cli.dump_format import BadDump, parse_dump
+from znoded.cli.zk_client import Connection
 
 
 @pytest.fixture(scope="module")
@@ -44,6 +48,17 @@ class TestOnZnoded(TreeCommands):
         znoded.ok("create", "/b", "x", "--acl", "sasl:bob:cdrwa")
         assert znoded.ok("get", "/b", "--auth", "sasl:bob:secret") == "x"
         assert "authentication failed" in znoded.fails("get", "/b", "--auth", "sasl:bob:wrong")
+
+    def test_a_refused_login_is_named_also_if_kazoo_has_closed_the_client_since(self, server):
+        connection = Connection(server.address, "sasl:bob:wrong")
+
+        def get_late():
+            with connection.open() as client:
+                wait_until(lambda: client.client_state == KeeperState.CLOSED)
+                connection.result(client.get_async("/"))
+
+        with pytest.raises(ClickException, match="authentication failed"):
+            get_late()
 
     def test_an_ephemeral_lasts_until_its_session_is_expired(self, server, chrooted, client):
         znoded = Znoded(chrooted, server.admin_port)

@@ -20,7 +20,6 @@ from kazoo import exceptions
 from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
-from kazoo.protocol.states import KeeperState
 
 from znoded.cli.output import printable
 from znoded.cli.seconds import Seconds
@@ -188,6 +187,10 @@ class Connection:
             try:
                 self._connect(client, hosts, problems)
                 yield client
+            except (click.ClickException, *ERRORS) as error:
+                if problems.has_login_failed:  # Kazoo logs in after it is connected, and then only says "closed"
+                    raise exceptions.AuthFailedError from error
+                raise
             finally:
                 closing = threading.Thread(target=_close, args=(client,), daemon=True)
                 closing.start()
@@ -197,7 +200,7 @@ class Connection:
         is_live = client.start_async()
         deadline_s = time.monotonic() + self.timeout_s
         while not is_live.wait(0.05):
-            if client.client_state == KeeperState.AUTH_FAILED:
+            if problems.has_login_failed:
                 raise exceptions.AuthFailedError
             if problems.refusals >= REFUSALS_PER_HOST * len(client.hosts) or time.monotonic() >= deadline_s:
                 cause = problems.last or f"no answer within {self.timeout_s:g} s"
@@ -228,12 +231,14 @@ class _Problems(logging.Handler):
 
     last = ""
     refusals = 0
+    has_login_failed = False
 
     def emit(self, record: logging.LogRecord) -> None:
         message = record.getMessage().removeprefix("Connection dropped: ").removeprefix("socket connection error: ")
         if not message.startswith("Transition"):
             self.last = printable(message)
             self.refusals += any(sign in message for sign in ("refused", "Cannot resolve", "CERTIFICATE"))
+            self.has_login_failed |= message.startswith("AUTH_FAILED")
 
 
 def _close(client: Any) -> None:
