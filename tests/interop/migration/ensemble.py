@@ -68,6 +68,9 @@ class OldServer:
     def serves(self):
         return b"Mode: " in four_letter_word(self.port, b"srvr")
 
+    def follows(self):
+        return b"Mode: follower" in four_letter_word(self.port, b"srvr")
+
     def leads(self):
         """Also without a client port: only the leader's quorum port is open."""
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.quorum_port), 2):

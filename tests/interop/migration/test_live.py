@@ -82,13 +82,14 @@ class Operator:
         self.ensemble.wait_until_all_serve()
 
     def close(self):
+        """ZooKeeper counts a follower before it is in the quorum, so the next kill can cost the leader its place."""
         ensemble, leader = self.ensemble, self.ensemble.leader()
         for server in ensemble.servers:
             if server is not leader:
                 server.kill()
-                wait_for("the leader to miss a follower", lambda: leader.has_followers(1))
+                wait_for("the leader to miss a follower", lambda: not leader.has_followers(2))
                 ensemble.launch(server, is_open=False)
-                wait_for("the follower to rejoin", lambda: leader.has_followers(2))
+                wait_for("the follower to rejoin", lambda: leader.has_followers(2) or leader.follows())
         leader.kill()
         ensemble.launch(leader, is_open=False)
         self.all_go_on("the old client ports are closed")
