@@ -27,6 +27,8 @@ class DiskFaults:
         self._simulation = simulation
         self._chance = simulation.chance
         self.victim: Machine | None = None
+        #: The victim's checkpoint was damaged, so it may stop for a repair at any later time.
+        self._may_need_repair = False
 
     def slow_down(self, machine: Machine | None) -> None:
         if machine:
@@ -71,7 +73,9 @@ class DiskFaults:
         self.victim = machine
         self._simulation.world.note(f"a bit flips at {machine.number}")
         if self._chance.random() < 0.5:
-            self._simulation.reached["flipped checkpoint"] += flip_stored_value(machine.replica._store, self._chance)
+            has_flipped = flip_stored_value(machine.replica._store, self._chance)
+            self._simulation.reached["flipped checkpoint"] += has_flipped
+            self._may_need_repair |= has_flipped
             if self._chance.random() < 0.5:
                 return  # it is found while the member runs, or at some later start
             machine.end()
@@ -94,7 +98,7 @@ class DiskFaults:
         """In a calm cell with busy clients: the member must lose its clients, its leadership and the leader's trust."""
         simulation, world = self._simulation, self._simulation.world
         voters = machine.replica.configuration.voters
-        if len(voters) < 3:
+        if len(voters) < 3 or self._may_need_repair:  # with two members out, no write is due
             return
         self.hang(machine)
         simulation.is_quiet = False
