@@ -27,8 +27,6 @@ class DiskFaults:
         self._simulation = simulation
         self._chance = simulation.chance
         self.victim: Machine | None = None
-        #: The victim's checkpoint was damaged, so it may stop for a repair at any later time.
-        self._may_need_repair = False
 
     def slow_down(self, machine: Machine | None) -> None:
         if machine:
@@ -73,9 +71,7 @@ class DiskFaults:
         self.victim = machine
         self._simulation.world.note(f"a bit flips at {machine.number}")
         if self._chance.random() < 0.5:
-            has_flipped = flip_stored_value(machine.replica._store, self._chance)
-            self._simulation.reached["flipped checkpoint"] += has_flipped
-            self._may_need_repair |= has_flipped
+            self._simulation.reached["flipped checkpoint"] += flip_stored_value(machine.replica._store, self._chance)
             if self._chance.random() < 0.5:
                 return  # it is found while the member runs, or at some later start
             machine.end()
@@ -96,16 +92,23 @@ class DiskFaults:
 
     def hang_for_long(self, machine: Machine) -> None:
         """In a calm cell with busy clients: the member must lose its clients, its leadership and the leader's trust."""
-        simulation, world = self._simulation, self._simulation.world
+        simulation = self._simulation
         voters = machine.replica.configuration.voters
-        if len(voters) < 3 or self._may_need_repair:  # with two members out, no write is due
+        if len(voters) < 3:
             return
+        victim = self.victim
+        process = victim.process if victim else None
+
+        def are_two_out() -> bool:
+            """The victim has found its flipped bit only now, and stopped for a repair: there may be no quorum."""
+            return victim is not None and victim is not machine and victim.process is not process
+
         self.hang(machine)
         simulation.is_quiet = False
-        simulation._await("write past the hung disk", lambda: self._is_behind(machine))
-        end_s = world.now_s + NOTICE_S
-        while world.now_s < end_s:
-            world.next()
+        simulation._await("write past the hung disk", lambda: self._is_behind(machine) or are_two_out())
+        simulation.let_pass(NOTICE_S, until=are_two_out)
+        if are_two_out():
+            return
         held = [each for each in machine.member.admission if each.live is not None and not each.has_ended]
         require(not held, "L2", f"member {machine.number} applies nothing and keeps {len(held)} clients")
         leader = simulation.leader()
