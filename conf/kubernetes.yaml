@@ -1,4 +1,5 @@
-# A cluster of three as a StatefulSet (see docs/deployment.md, also for proxies). Clients connect to znoded:2181.
+# A cluster of three as a StatefulSet, kept for those who run it. For a new cluster use the Helm chart: docs/kubernetes.md.
+# Clients connect to znoded:2181.
 #   kubectl create secret generic znoded --from-literal=cell.secret="$(openssl rand -hex 32)"
 #   kubectl apply -f conf/kubernetes.yaml
 
@@ -7,7 +8,7 @@ kind: ConfigMap
 metadata:
   name: znoded
 data:
-  # Each pod puts "member = N" in front of this.
+  # Each pod puts "member = N" in front of this, and its namespace into the client addresses.
   znoded.toml: |
     data_dir = "/var/lib/znoded/data"
 
@@ -18,19 +19,19 @@ data:
     [admin]
     listen = "tcp:8080"
 
-    [cell]
+    [cluster]
     listen = "tcp:2888"
     secret_file = "/etc/znoded/secret/cell.secret"
 
-    [cell.members.1]
+    [cluster.members.1]
     peer = "znoded-0.znoded-peers:2888"
     client = "znoded-0.znoded-peers:2181"
 
-    [cell.members.2]
+    [cluster.members.2]
     peer = "znoded-1.znoded-peers:2888"
     client = "znoded-1.znoded-peers:2181"
 
-    [cell.members.3]
+    [cluster.members.3]
     peer = "znoded-2.znoded-peers:2888"
     client = "znoded-2.znoded-peers:2181"
 ---
@@ -103,12 +104,16 @@ spec:
             - -ec
             - |
               number=$((${POD_NAME##*-} + 1))
-              { echo "member = $number"; cat /etc/znoded/config/znoded.toml; } > /run/znoded/znoded.toml
+              qualify="/^client = /s/-peers:/-peers${POD_NAMESPACE:+.$POD_NAMESPACE.svc}:/"
+              { echo "member = $number"; sed "$qualify" /etc/znoded/config/znoded.toml; } > /run/znoded/znoded.toml
               exec twistd --nodaemon --pidfile= znoded --config=/run/znoded/znoded.toml
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           ports:
             - {name: client, containerPort: 2181}
             - {name: peer, containerPort: 2888}

@@ -1,5 +1,5 @@
 # Prometheus alert rules for znoded. Add this file to `rule_files`, and scrape every member in a job called `znoded`
-# (only ZnodedMemberDown and ZnodedProxyDown need that name). With several clusters, give each its own job, with a name that starts
+# (the rules that read `up` need that name). With several clusters, give each its own job, with a name that starts
 # with `znoded`. Scrape proxies in the job of their cluster, with the target label `role: proxy`.
 # The runbook links are relative to the source tree: put the address of your copy of the docs in front of `docs/`.
 groups:
@@ -13,6 +13,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           runbook_url: docs/runbooks.md#member-down
+      # Service discovery drops a target that is gone, so it has no `up` that could be 0.
+      - alert: ZnodedMemberNotScraped
+        expr: count by (job) (up{job=~"znoded.*", role!="proxy"}) < max by (job) (znoded_quorum_size)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The job {{ $labels.job }} scrapes fewer members than the cluster has voters"
+          runbook_url: docs/runbooks.md#metrics-missing
+      # A target that is no znoded, a job that has lost all its members or all its proxies, or no job at all.
+      - alert: ZnodedMetricsMissing
+        expr: >-
+          up{job=~"znoded.*"} == 1 unless on (job, instance) (znoded_serving or znoded_proxy_serving)
+          or (count by (job, role) (count_over_time(up{job=~"znoded.*"}[1d])) unless count by (job, role) (up{job=~"znoded.*"}))
+          or absent(up{job=~"znoded.*"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No znoded metrics from {{ or $labels.instance $labels.job \"any job\" }}, so no other alert can fire"
+          runbook_url: docs/runbooks.md#metrics-missing
       - alert: ZnodedNoQuorum
         expr: znoded_serving == 0
         for: 1m
@@ -28,6 +49,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is full"
           runbook_url: docs/runbooks.md#disk-full
+      # The alarm is replicated, so every member and proxy has it. It stays until `znoded alarms clear`.
+      - alert: ZnodedStateDiverged
+        expr: max by (job, cell) (znoded_divergence_alarms) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A member or proxy{{ with $labels.cell }} of cell {{ . }}{{ end }} was found with a different tree"
+          runbook_url: docs/runbooks.md#state-diverged
       - alert: ZnodedFrequentLeaderChanges
         expr: max by (job) (round(increase(znoded_leader_changes_total[1h]))) > 3
         labels:
@@ -78,6 +107,21 @@ groups:
         annotations:
           summary: "The tree takes {{ $value | humanizePercentage }} of limits.keyspace_bytes"
           runbook_url: docs/runbooks.md#keyspace-filling
+      - alert: ZnodedQuotaExceeded
+        expr: max by (job) (znoded_quotas_exceeded{role!="proxy"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} quotas are exceeded; the log names them"
+          runbook_url: docs/runbooks.md#quota-exceeded
+      - alert: ZnodedSequenceCounter
+        expr: max by (job) (znoded_sequence_number_max) >= 0.75 * 2 ^ 31
+        labels:
+          severity: warning
+        annotations:
+          summary: "A sequence counter is about to wrap, or has; the log names the znode"
+          runbook_url: docs/runbooks.md#sequence-counter
       - alert: ZnodedReactorStalls
         expr: rate(znoded_reactor_delay_seconds_sum[5m]) > 0.25
         for: 5m
@@ -94,8 +138,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps refusing connections at a limit"
           runbook_url: docs/runbooks.md#connections-refused
+      # Counting needs a descriptor, so the count is absent when none is left.
       - alert: ZnodedFileDescriptors
-        expr: znoded_open_file_descriptor_count / znoded_max_file_descriptor_count > 0.8
+        expr: >-
+          znoded_open_file_descriptor_count / znoded_max_file_descriptor_count > 0.8
+          or (znoded_max_file_descriptor_count unless znoded_open_file_descriptor_count)
         for: 5m
         labels:
           severity: warning
@@ -109,12 +156,35 @@ groups:
         annotations:
           summary: "{{ $labels.file }} at {{ $labels.instance }} expires within 14 days"
           runbook_url: docs/runbooks.md#certificate-expiry
+      # A restarted member has forgotten its last backup, so this looks back. A schedule may have a longer interval.
       - alert: ZnodedBackupTooOld
-        expr: time() - max by (job) (znoded_last_backup_timestamp_seconds) > 26 * 3600
+        expr: >-
+          time() - max by (job) (max_over_time(znoded_last_backup_timestamp_seconds[7d])) > 26 * 3600
+          unless time() - max by (job) (max_over_time(znoded_last_backup_timestamp_seconds[7d]))
+          < max by (job) (znoded_backup_interval_seconds) + 2 * 3600
         labels:
           severity: warning
         annotations:
           summary: "The last backup is more than 26 hours old"
+          runbook_url: docs/runbooks.md#backup-too-old
+      - alert: ZnodedBackupsFailing
+        expr: >-
+          sum by (job) (increase(znoded_backup_failures_total[30m])) >= 3
+          or (sum by (job) (znoded_backup_failures_total) > 0 unless max by (job) (znoded_last_backup_timestamp_seconds))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Backups keep failing, or none has succeeded yet"
+          runbook_url: docs/runbooks.md#backup-too-old
+      # Also an upload that hangs, which never counts as a failure.
+      - alert: ZnodedNoBackup
+        expr: max by (job) (znoded_backup_interval_seconds) > 0 unless max by (job) (znoded_last_backup_timestamp_seconds)
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Backups are scheduled, and there is none"
           runbook_url: docs/runbooks.md#backup-too-old
       - alert: ZnodedProxyDown
         expr: up{job=~"znoded.*", role="proxy"} == 0
@@ -155,3 +225,48 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps dropping proxies that do not keep up"
           runbook_url: docs/runbooks.md#proxy-lag
+      # The phase and the link are replicated. Most members decide, since one that is cut off has an old state.
+      - alert: ZnodedMigrationLinkDown
+        expr: avg by (job) (znoded_migration_link_up and on (job, instance) znoded_migration_phase{phase="following"} == 1) <= 0.5
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster has no link to ZooKeeper's leader and serves no client"
+          runbook_url: docs/runbooks.md#migration-link-down
+      - alert: ZnodedMigrationLinkUnstable
+        expr: sum by (job) (round(increase(znoded_migration_links_total[15m]))) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} new links to ZooKeeper in 15 minutes"
+          runbook_url: docs/runbooks.md#migration-link-down
+      - alert: ZnodedMigrationLag
+        expr: max by (job) (znoded_migration_lag_txns) > 1000
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster is more than 1,000 txns behind ZooKeeper"
+          runbook_url: docs/runbooks.md#migration-lag
+      - alert: ZnodedMigrationDiverged
+        expr: max by (job) (znoded_migration_phase{phase="diverged"}) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "ZooKeeper's history is not the cluster's, and the cluster serves no client"
+          runbook_url: docs/runbooks.md#migration-diverged
+      - alert: ZnodedMigrationStrayWrites
+        expr: max by (job) (znoded_migration_stray_writes) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "ZooKeeper took {{ $value }} writes after the cutover, which the cluster does not have"
+          runbook_url: docs/runbooks.md#migration-alarm
+      - alert: ZnodedMigrationOldPortOpen
+        expr: max by (job) (znoded_migration_old_ports_open) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "An old server accepts clients after the cutover"
+          runbook_url: docs/runbooks.md#migration-alarm

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import gc
 import signal
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
@@ -20,8 +23,42 @@ settings.load_profile("znoded")
 # A shell's background job ignores SIGINT, and so would every process that a test starts and interrupts.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
+
+class PlainImports:
+    """pytest rewrites the assertions of any package that has a plugin. The product is tested as it runs."""
+
+    @staticmethod
+    def find_spec(name, path=None, target=None):
+        return PathFinder.find_spec(name, path, target) if name.startswith("znoded.") else None
+
+
+sys.meta_path.insert(0, PlainImports)
+
 #: What looks like a PEM file with a block of this label.
 PEM = "-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n"
+
+#: The timeout of a test with one of these markers. pyproject.toml has that of the others.
+LONG_MARKERS, LONG_TIMEOUT_S = ("interop", "crash", "slow"), 3600
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """A timeout is a signal that fails the test, so that its fixtures still stop their servers.
+
+    A running reactor would log that failure and go on, so a test that runs in one has its process ended instead.
+    """
+    for item in items:
+        options = {}
+        if any(item.get_closest_marker(name) for name in LONG_MARKERS):
+            options["timeout"] = LONG_TIMEOUT_S
+        if hasattr(getattr(item, "obj", None), "_pytest_twisted_mark"):
+            options["method"] = "thread"
+        if options:
+            item.add_marker(pytest.mark.timeout(**options))
+
+
+def pytest_collection_finish() -> None:
+    """Each simulation collects garbage, and need not look at the modules and the tests."""
+    gc.freeze()
 
 
 @pytest.fixture
@@ -42,14 +79,10 @@ def quick_path() -> Iterator[Path]:
 
 
 @pytest.fixture
-def znoded_server(tmp_path: Path) -> Iterator[Callable[..., ServerProcess]]:
-    """Starts real servers: `server = znoded_server(toml)` runs `twistd -n znoded` and returns when it serves.
+def start_server(tmp_path: Path) -> Iterator[Callable[..., ServerProcess]]:
+    """`start_server(toml)` starts one more `ServerProcess` and returns it when it serves. It is stopped after the test.
 
-    `toml` is any configuration (none by default); data directory, client port and admin port are the fixture's. Each
-    call starts one more server in a directory of its own. A `ServerProcess` has `address`, `port`, `admin_port`,
-    `data_dir`, `log_path`, `pid`, `stop()`, `kill()` and `start()` to run it again on its data. What still runs when
-    the test ends is ended by its pid. For a server shared by a module or a session, use `ServerProcess` as a context
-    manager.
+    Where one server with the test defaults will do, use `znoded_server` of `znoded.testing`.
     """
     with ExitStack() as servers:
 

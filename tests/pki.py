@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, pkcs12
 
-from tests.interop.certificates import certificate_pem, key_pem, name, sign, write
+from znoded.testing.certificates import certificate_pem, key_pem, name, sign, write
 
 PASSWORD = "changeit"
 

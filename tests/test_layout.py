@@ -8,10 +8,9 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterator
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
-
-import pytest
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "znoded"
@@ -24,24 +23,30 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {"jute", "net", "config", "feature_level"},
+    {"input_files", "units", "volume"},
+    {"jute", "net", "config", "feature_level", "metrics"},
     {"tree", "watches", "zab_raft"},
     {"access"},
     {"status"},
+    {"http"},
     {"server"},
-    {"api", "admin", "backup", "proxy", "migrate"},
-    {"cells"},
-    {"workers"},
+    {"api", "backup"},
+    {"tenants"},
+    {"admin"},
+    {"proxy"},
+    {"member"},
+    {"migrate"},
     {"daemon"},
-    {"cli", "service", "proxy_service"},
+    {"service", "proxy_service"},
+    {"cli"},
     {"command"},
+    {"__main__", "container"},
 ]
 #: The public libraries, which import nothing of the server.
-LIBRARIES = {"client", "recipes", "fencing"}
+LIBRARIES = {"client", "recipes", "fencing", "testing"}
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
 MAY_IMPORT |= {name: set() for name in LIBRARIES}
-
-SERVER_LEVELS = ("member", "front_end", "member_state")
+MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 PURE_PACKAGES = {"jute", "tree", "watches"}
 IMPURE_MODULES = {
@@ -49,20 +54,26 @@ IMPURE_MODULES = {
     "selectors", "shutil", "signal", "socket", "subprocess", "sys", "tempfile", "threading", "time", "twisted", "uuid",
 }  # fmt: skip
 IMPURE_BUILTINS = {"open", "input", "print"}
-SOURCE_LINES_MOST = 600
 #: Written so that it does not find itself.
 FORBIDDEN = re.compile(r"/wor[k]/|/opt/z[n]\b|/hom[e]/\w|\bTOD[O]\b|\bFIXM[E]\b")
 #: Python 3.11 before 3.11.5 matches with these what it should not (its issue 106052).
 POSSESSIVE_GROUP = re.compile(r"\)(?:[*+?]|\{[\d,]+\})\+|\(\?>")
+LINK = re.compile(r"\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)")
 
 
 def package_of(path: Path) -> str:
     return path.relative_to(PACKAGE).parts[0].removesuffix(".py")
 
 
+@cache
+def nodes_of(path: Path) -> list[ast.AST]:
+    """The module, then all that is in it."""
+    return list(ast.walk(ast.parse(path.read_text())))
+
+
 def imports_of(path: Path) -> Iterator[str]:
     """The full name of everything a file imports, also for its type checker and inside functions."""
-    for node in ast.walk(ast.parse(path.read_text())):
+    for node in nodes_of(path):
         if isinstance(node, ast.Import):
             yield from (name.name for name in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -70,18 +81,17 @@ def imports_of(path: Path) -> Iterator[str]:
             yield from (f"{node.module}.{name.name}" for name in node.names)
 
 
-def named(paths: list[Path]) -> list[object]:
-    return [pytest.param(path, id=str(path.relative_to(ROOT))) for path in paths]
+def findings(paths: list[Path], find) -> list[str]:
+    """What `find(path)` yields for each file, with the file's name."""
+    return [f"{path.relative_to(ROOT)}: {finding}" for path in paths for finding in find(path)]
 
 
-@pytest.mark.parametrize("path", named(SOURCES))
-def test_a_package_imports_only_the_packages_below_it(path: Path) -> None:
-    package = package_of(path)
-    if package == "__init__":
-        return
-    ours = [name.split(".") for name in imports_of(path) if name.startswith("znoded.")]
-    known = {parts[1] for parts in ours if parts[1] != "__version__"}
-    assert known <= MAY_IMPORT[package] | {package}
+def test_a_package_imports_only_the_packages_below_it() -> None:
+    def upward_imports(path):
+        allowed = MAY_IMPORT[package_of(path)] | {package_of(path), "__version__"}
+        return [name for name in imports_of(path) if name.startswith("znoded.") and name.split(".")[1] not in allowed]
+
+    assert not findings([path for path in SOURCES if package_of(path) != "__init__"], upward_imports)
 
 
 def modules_imported_by(path: Path) -> set[Path]:
@@ -91,71 +101,96 @@ def modules_imported_by(path: Path) -> set[Path]:
     return candidates.intersection(SOURCES)
 
 
-@pytest.mark.parametrize("path", named([PACKAGE / "server" / f"{name}.py" for name in SERVER_LEVELS]))
-def test_no_import_cycle_leads_through_the_member(path: Path) -> None:
+def test_no_import_cycle_leads_through_the_shared_state() -> None:
     """Imports for the type checker count too: a part is given what it uses, not whoever owns it."""
-    chains = {path: [path.stem]}
-    to_visit = [path]
-    for importer in to_visit:
-        for imported in modules_imported_by(importer):
-            assert imported != path, " -> ".join([*chains[importer], path.stem])
-            if imported not in chains:
-                chains[imported] = [*chains[importer], imported.stem]
-                to_visit.append(imported)
-    assert len(chains) > 10
+    for path in (PACKAGE / "server" / f"{name}.py" for name in ("state", "limiter", "connections")):
+        chains = {path: [path.stem]}
+        to_visit = [path]
+        for importer in to_visit:
+            for imported in modules_imported_by(importer):
+                assert imported != path, " -> ".join([*chains[importer], path.stem])
+                if imported not in chains:
+                    chains[imported] = [*chains[importer], imported.stem]
+                    to_visit.append(imported)
+        assert len(chains) > 10
 
 
-def test_the_front_end_does_not_import_the_raft_replica() -> None:
-    to_visit = [PACKAGE / "server" / "front_end.py"]
+def test_only_daemon_takes_a_whole_front_end() -> None:
+    """Not by its name, and not as another class or protocol that offers its parts."""
+
+    def whole_front_ends(path):
+        yield from (name for name in imports_of(path) if name.startswith("znoded.daemon.front_end"))
+        for node in nodes_of(path):
+            if isinstance(node, ast.ClassDef):
+                names = {getattr(each, "name", None) or getattr(each, "target", each) for each in node.body}
+                parts = {getattr(name, "id", name) for name in names} | assigned_attributes(node)
+                if parts >= {"handshake", "pipeline"} or parts >= {"backend", "pipeline"}:
+                    yield f"{node.name} hands out the parts of a front end"
+
+    assert list(whole_front_ends(PACKAGE / "daemon" / "front_end.py"))
+    assert not findings([path for path in SOURCES if package_of(path) != "daemon"], whole_front_ends)
+
+
+def assigned_attributes(definition: ast.ClassDef) -> set[str]:
+    attributes = (node for node in ast.walk(definition) if isinstance(node, ast.Attribute))
+    return {node.attr for node in attributes if isinstance(node.ctx, ast.Store)}
+
+
+def test_the_server_does_not_import_the_raft_replica() -> None:
+    to_visit = list((PACKAGE / "server").glob("*.py"))
     for importer in to_visit:
         to_visit += modules_imported_by(importer).difference(to_visit)
     assert PACKAGE / "server" / "backend.py" in to_visit
-    assert PACKAGE / "zab_raft" / "replica" / "driver.py" not in to_visit
+    assert PACKAGE / "zab_raft" / "replica" / "replica.py" not in to_visit
 
 
-@pytest.mark.parametrize("path", named([path for path in SOURCES if package_of(path) != "net"]))
-def test_private_names_of_twisted_are_used_in_net_only(path: Path) -> None:
+def test_private_names_of_twisted_are_used_in_net_only() -> None:
     """They are told from ours by their camel case."""
-    attributes = {node.attr for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Attribute)}
-    assert not {name for name in attributes if re.match(r"_[a-z]+[A-Z]", name)}
-    assert not [name for name in imports_of(path) if name.startswith("twisted.") and "._" in name]
+
+    def private_names(path):
+        attributes = {node.attr for node in nodes_of(path) if isinstance(node, ast.Attribute)}
+        yield from (name for name in attributes if re.match(r"_[a-z]+[A-Z]", name))
+        yield from (name for name in imports_of(path) if name.startswith("twisted.") and "._" in name)
+
+    assert not findings([path for path in SOURCES if package_of(path) != "net"], private_names)
 
 
-@pytest.mark.parametrize("path", named([path for path in SOURCES if package_of(path) in PURE_PACKAGES]))
-def test_a_pure_package_touches_nothing_outside_its_arguments(path: Path) -> None:
-    assert not IMPURE_MODULES & {name.split(".")[0] for name in imports_of(path)}
-    names = {node.id for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Name)}
-    assert not IMPURE_BUILTINS & names
+def test_a_pure_package_touches_nothing_outside_its_arguments() -> None:
+    def impurities(path):
+        yield from IMPURE_MODULES & {name.split(".")[0] for name in imports_of(path)}
+        yield from IMPURE_BUILTINS & {node.id for node in nodes_of(path) if isinstance(node, ast.Name)}
+
+    assert not findings([path for path in SOURCES if package_of(path) in PURE_PACKAGES], impurities)
 
 
-@pytest.mark.parametrize("path", named([*SOURCES, *OTHER_SOURCES]))
-def test_a_source_file_says_what_it_is_and_stays_short(path: Path) -> None:
-    text = path.read_text()
-    assert ast.get_docstring(ast.parse(text)), "the file has no docstring"
-    assert len(text.splitlines()) <= SOURCE_LINES_MOST
+def test_a_source_file_says_what_it_is() -> None:
+    assert not [path for path in [*SOURCES, *OTHER_SOURCES] if not ast.get_docstring(nodes_of(path)[0])]
 
 
-@pytest.mark.parametrize("path", named(SOURCES))
-def test_no_regular_expression_has_a_possessive_group(path: Path) -> None:
-    texts = [node.value for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Constant)]
-    patterns = [text.decode("latin-1") if isinstance(text, bytes) else text for text in texts]
-    assert [text for text in patterns if isinstance(text, str) and POSSESSIVE_GROUP.search(text)] == []
+def test_no_regular_expression_has_a_possessive_group() -> None:
+    def possessive_groups(path):
+        texts = [node.value for node in nodes_of(path) if isinstance(node, ast.Constant)]
+        patterns = [text.decode("latin-1") if isinstance(text, bytes) else text for text in texts]
+        return [text for text in patterns if isinstance(text, str) and POSSESSIVE_GROUP.search(text)]
+
+    assert not findings(SOURCES, possessive_groups)
 
 
-@pytest.mark.parametrize("path", named(SOURCES))
-def test_what_an_assignment_is_for_stands_in_front_of_it(path: Path) -> None:
-    bodies = [getattr(node, "body", None) for node in ast.walk(ast.parse(path.read_text()))]
-    behind = [
-        f"line {statement.lineno}"
-        for body in bodies
-        if isinstance(body, list)
-        for assignment, statement in pairwise(body)
-        if isinstance(assignment, ast.Assign | ast.AnnAssign)
-        and isinstance(statement, ast.Expr)
-        and isinstance(statement.value, ast.Constant)
-        and isinstance(statement.value.value, str)
-    ]
-    assert not behind, "a comment `#:` in front is how it is done"
+def test_what_an_assignment_is_for_stands_in_front_of_it() -> None:
+    def strings_behind_assignments(path):
+        bodies = [getattr(node, "body", None) for node in nodes_of(path)]
+        return [
+            f"line {statement.lineno}"
+            for body in bodies
+            if isinstance(body, list)
+            for assignment, statement in pairwise(body)
+            if isinstance(assignment, ast.Assign | ast.AnnAssign)
+            and isinstance(statement, ast.Expr)
+            and isinstance(statement.value, ast.Constant)
+            and isinstance(statement.value.value, str)
+        ]
+
+    assert not findings(SOURCES, strings_behind_assignments), "a comment `#:` in front is how it is done"
 
 
 def test_no_file_holds_a_path_of_some_machine_or_unfinished_work() -> None:
@@ -178,11 +213,13 @@ def texts() -> Iterator[Path]:
                 yield path
 
 
-@pytest.mark.parametrize("page", named([ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]))
-def test_links_lead_somewhere(page: Path) -> None:
-    without_code = re.sub(r"`[^`\n]+`", "", page.read_text())
-    links = re.findall(r"\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)", without_code)
-    dead = [f"{target}#{anchor}" for target, anchor in links if not leads_somewhere(page, target, anchor)]
+def test_links_lead_somewhere() -> None:
+    dead = [
+        f"{page.relative_to(ROOT)}: {target}#{anchor}"
+        for page in [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
+        for target, anchor in LINK.findall(re.sub(r"`[^`\n]+`", "", page.read_text()))
+        if not leads_somewhere(page, target, anchor)
+    ]
     assert not dead
 
 

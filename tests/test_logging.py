@@ -12,15 +12,17 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, capturedLogs, formatEvent
 
 from tests.cell_processes import CellProcesses
-from tests.net.twistd import FOREGROUND, client, command, loopback, running, wait_until, word
+from tests.net.twistd import FOREGROUND, client, command, loopback, running, word
 from tests.server.harness import House
 from tests.server.test_cell_member import FollowingReplica
 from tests.server_process import free_port
-from znoded.net.histogram import Histogram
+from tests.support.waiting import wait_until
+from znoded.metrics.histogram import Histogram
 from znoded.net.json_log import json_line
 from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import Measured, SlowLog
 from znoded.tree.commands import HEAD
+from znoded.zab_raft.peers.wire import FrameKind
 
 JSON = 'tick_ms = 500\n[logging]\nformat = "json"\n'
 #: Keeps the test's messages out of the machine's syslog.
@@ -76,7 +78,7 @@ def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_i
     house.clock.advance(0.01)
     (command,) = house.replica.collected
     _, session_id, attach, *_ = HEAD.unpack_from(command)
-    house.member.told(ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
+    house.replica.bus.deliver(2, FrameKind.TELL, ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
     house.clock.advance(1)
     house.replica.commit()
     house.clock.advance(1)
@@ -90,10 +92,10 @@ def test_json_lines_go_where_twistd_logs(tmp_path, destination):
     log = tmp_path / "member.log" if "--logfile=member.log" in destination else output
     options = ["znoded", "--log-format=json", "--admin=", f"--client={loopback(port)}"]
     with running(command(*FOREGROUND, *destination, *options, prelude=FAKE_SYSLOG), tmp_path, output) as process:
-        wait_until(lambda: word(port, "ruok") == "imok")
+        wait_until(lambda: word(port, "ruok") == "imok", ignoring=OSError)
         assert any("znodes" in record["message"] for record in records(log))
         process.send_signal(signal.SIGUSR1)
-        wait_until(lambda: any("SIGUSR1" in record["message"] for record in records(log)))
+        wait_until(lambda: any("SIGUSR1" in record["message"] for record in records(log)), ignoring=OSError)
     assert log == output or records(tmp_path / "member.log.1")
 
 
@@ -102,7 +104,9 @@ def test_the_leader_names_the_client_of_another_member_even_if_that_is_down(tmp_
     with CellProcesses(tmp_path, lambda _number: JSON + "slow_request_ms = 1\n") as cell:
         leader = cell.leader()
         with client(leader.port) as zk:
-            wait_until(lambda: zk.set("/", bytes(500_000)) and fields_of(leader.log_path, "slow_operation"))
+            wait_until(
+                lambda: zk.set("/", bytes(500_000)) and fields_of(leader.log_path, "slow_operation"), ignoring=OSError
+            )
         alive, dead = [member for member in cell if member is not leader]
         addresses = []
         for member in (alive, dead):
@@ -113,7 +117,7 @@ def test_the_leader_names_the_client_of_another_member_even_if_that_is_down(tmp_
         with client(dead.port) as zk:
             zk.sync("/")  # it follows the address to the leader
         dead.kill()
-        wait_until(lambda: len(fields_of(leader.log_path, "session_expired")) == 2)
+        wait_until(lambda: len(fields_of(leader.log_path, "session_expired")) == 2, ignoring=OSError)
         assert {fields["address"] for fields in fields_of(leader.log_path, "session_expired")} == set(addresses)
-        wait_until(lambda: fields_of(alive.log_path, "session_expired"))
+        wait_until(lambda: fields_of(alive.log_path, "session_expired"), ignoring=OSError)
         assert [fields["address"] for fields in fields_of(alive.log_path, "session_expired")] == addresses[:1]

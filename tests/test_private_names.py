@@ -8,12 +8,13 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from zope.interface.interface import InterfaceClass
 
 PACKAGE = Path(__file__).parent.parent / "znoded"
 #: The module that defines them -> the names.
 PRIVATE_NAMES = {
-    "kazoo.client": {"_connection", "_session_timeout"},
-    "kazoo.protocol.connection": {"_socket"},
+    "kazoo.client": {"_call", "_connection", "_session_timeout"},
+    "kazoo.protocol.connection": {"_CONNECTION_DROP", "_SESSION_EXPIRED", "_socket"},
     "twisted.internet.abstract": {"_tempDataBuffer"},
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_doReadOrWrite"},
@@ -22,6 +23,8 @@ PRIVATE_NAMES = {
     "twisted.protocols.tls": {"_aggregator", "_flushSendBIO", "_handshakeDone", "_reason", "_tlsConnection"},
     "twisted.web.http": {"_handlingRequest", "_log", "_waitingForTransport"},
 }
+#: Those that Kazoo's own test harness uses, and so the stand-in for it.
+HARNESS_NAMES = {"_call", "_CONNECTION_DROP", "_SESSION_EXPIRED"}
 #: Public in spite of the underscore, in the standard library.
 STANDARD = {"_asdict", "_exit", "_fields", "_make", "_replace", "_value2member_map_"}
 
@@ -42,7 +45,10 @@ def class_of(path, name):
 
 def inherited_names(path, name):
     """The private names that a class of ours has from the libraries' classes."""
-    bases = [base for base in class_of(path, name).__mro__ if base.__module__.startswith(("twisted.", "kazoo."))]
+    own = class_of(path, name)
+    if isinstance(own, InterfaceClass):
+        return set()  # it inherits declarations and no code
+    bases = [base for base in own.__mro__ if base.__module__.startswith(("twisted.", "kazoo."))]
     return {each for base in bases for each in re.findall(r"(?:def |self\.)(_\w+)", inspect.getsource(base))}
 
 
@@ -78,7 +84,7 @@ def uses(package):
 
 def test_the_list_is_complete_and_each_library_is_known_to_one_package():
     listed = {
-        (name, "net" if module.startswith("twisted") else "recipes")
+        (name, "net" if module.startswith("twisted") else "testing" if name in HARNESS_NAMES else "recipes")
         for module, names in PRIVATE_NAMES.items()
         for name in names
     }

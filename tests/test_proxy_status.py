@@ -7,7 +7,6 @@ import os
 import re
 import signal
 import socket
-import time
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from types import SimpleNamespace
@@ -20,6 +19,7 @@ from tests.cli.running import Znoded, connected
 from tests.proxy_process import ProxyProcess
 from tests.server.tenants import identity
 from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.waiting import wait_for_value
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
 
@@ -27,14 +27,6 @@ pytestmark = pytest.mark.slow
 
 NAME = 'edge "1" <b>\\'
 SUPER = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
-
-
-def until(look, holds=bool):
-    deadline_s = time.monotonic() + 60
-    while not holds(found := look()):
-        assert time.monotonic() < deadline_s, found
-        time.sleep(0.1)
-    return found
 
 
 def ask(server, path, method="GET", **headers):
@@ -72,7 +64,7 @@ def tier(tmp_path_factory):
         edge = stack.enter_context(ProxyProcess(folder / "edge", cell.peer_addresses[1:2], toml))
         leaf = stack.enter_context(ProxyProcess(folder / "leaf", [f"127.0.0.1:{port}"], '[proxy]\nname = "leaf"\n'))
         for member in cell:
-            until(lambda member=member: listed(member), lambda found: len(found) == 2)
+            wait_for_value(lambda member=member: listed(member), lambda found: len(found) == 2)
         yield SimpleNamespace(cell=cell, edge=edge, leaf=leaf)
 
 
@@ -129,20 +121,30 @@ def test_the_inherited_superuser_is_its_operator_and_a_members_token_is_not(tier
         assert ask(tier.edge, "/znode?path=/held", authorization="digest super:pw")[0] == 200
 
 
+def without_warnings(status):
+    """These proxies list fewer upstreams than there are, which `status` says below its tables."""
+    lines = status.splitlines(keepends=True)
+    return "".join(line for line in lines if not line.startswith(("proxy ", "this proxy: ")))
+
+
 def test_status_of_the_cluster_lists_the_proxies_with_their_clients(tier):
     znoded = Znoded(admin_port=tier.cell[0].admin_port)
-    until(lambda: znoded("status").out, lambda text: "2 proxies with 0 clients\n" in text)  # none of an earlier test
-    with connected(tier.leaf.address):
-        text = until(lambda: znoded("status").out, lambda text: "2 proxies with 1 client\n" in text)
-    rows = [line.split("\t") for line in text.splitlines()[-2:]]
-    assert [(row[0], row[2], row[3]) for row in rows] == [(NAME, "member 2", "0"), ("leaf", NAME, "1")]
+
+    def proxy_rows(text):
+        rows = [line.split("\t") for line in without_warnings(text).splitlines()[-2:]]
+        return [(row[0], *row[2:4]) for row in rows]
+
+    expected = [(NAME, "member 2", "0"), ("leaf", NAME, "1")]
+    with connected(tier.leaf.address):  # the clients of an earlier test can still be reported at first
+        text = wait_for_value(lambda: znoded("status").out, lambda text: proxy_rows(text) == expected)
+    assert "2 proxies with 1 client\n" in text
     told = json.loads(znoded("status", "--json").out)
     assert ([each["name"] for each in told["proxies"]], len(told["members"])) == ([NAME, "leaf"], 3)
 
 
 def test_status_and_the_probe_work_against_proxies(tier):
     by_admin = Znoded(admin_port=tier.edge.admin_port)
-    lines = by_admin.ok("status").splitlines()
+    lines = without_warnings(by_admin.ok("status")).splitlines()
     assert lines[0] == f"healthy: proxy {NAME} follows {tier.cell.peer_addresses[1]}"
     assert (lines[2].split("\t")[2], lines[-1].split("\t")[0]) == ("proxy", "leaf")
     by_hosts = Znoded(f"{tier.edge.address},{tier.leaf.address}")
@@ -159,7 +161,7 @@ def test_health_says_why_while_it_starts_is_cut_off_and_drains(tmp_path):
     by_admin = Znoded(admin_port=proxy.admin_port)
 
     def is_unavailable():
-        status, text = until(lambda: ask(proxy, "/readyz"), lambda answer: "no upstream" in answer[1])
+        status, text = wait_for_value(lambda: ask(proxy, "/readyz"), lambda answer: "no upstream" in answer[1])
         assert (status, f"127.0.0.1:{port}" in text, ask(proxy, "/healthz")[0]) == (503, True, 200)
         assert metrics(proxy)["znoded_proxy_serving"] == 0
         done = by_admin("status")
@@ -171,7 +173,7 @@ def test_health_says_why_while_it_starts_is_cut_off_and_drains(tmp_path):
         is_unavailable()
         with server:
             proxy.wait_until_it_serves()
-            assert until(lambda: listed(server))[0][1:] == ("", None)
+            assert wait_for_value(lambda: listed(server))[0][1:] == ("", None)
         is_unavailable()
         assert metrics(proxy)["znoded_proxy_upstream_connected"] == 0
         assert Znoded(proxy.address)("status").out.startswith("unavailable: proxy")
@@ -181,4 +183,4 @@ def test_health_says_why_while_it_starts_is_cut_off_and_drains(tmp_path):
             for _ in range(2):  # the drain takes its time only with a client left
                 stack.enter_context(connected(proxy.address))
             os.kill(proxy.pid, signal.SIGTERM)
-            assert until(lambda: ask(proxy, "/readyz"), lambda answer: "draining" in answer[1])[0] == 503
+            assert wait_for_value(lambda: ask(proxy, "/readyz"), lambda answer: "draining" in answer[1])[0] == 503

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -11,13 +10,13 @@ import pytest
 
 from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess
+from tests.support.waiting import wait_for_value
 
 TOML = """
 [cell]
 heartbeat_ms = 20
 election_ms = 200
 """
-PATIENCE_S = 20.0
 PROBE_TIMEOUT_S = 1.0  # that of Kubernetes, unless it is told otherwise
 
 
@@ -40,11 +39,9 @@ def test_a_member_is_ready_while_it_has_a_majority(tmp_path: Path) -> None:
         follower.kill()
         assert probed(left) == (200, "ready\n")
         leader.kill()
-        deadline_s = time.monotonic() + PATIENCE_S
-        while (answer := probed(left))[0] == 200:
-            assert time.monotonic() < deadline_s
+        answer = wait_for_value(lambda: probed(left), lambda answer: answer[0] != 200)
         number = list(cell).index(left) + 1
         assert answer[0] == 503
         assert f"a quorum needs 2 of 3 voters; reachable: member {number}\n" in answer[1]
-        follower.start()  # which returns once it is ready
-        assert probed(left) == (200, "ready\n")
+        follower.start()
+        wait_for_value(lambda: probed(left), lambda answer: answer == (200, "ready\n"))

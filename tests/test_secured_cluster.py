@@ -32,6 +32,7 @@ def test_the_ten_commands(tmp_path: Path) -> None:
         script = re.sub(rf"\b{port}\b", str(free_port()), script)
     environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     try:
+        script = script.replace("# 10.", "until znoded status > status.txt; do sleep 0.2; done\n# 10.")
         done = subprocess.run(
             ["bash", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180
         )
@@ -43,6 +44,8 @@ def test_the_ten_commands(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr + logs
     assert re.search(r"user=127\.0\.0\.1,CN=client\t.*operation=create\tznode=/hello\t.*result=success", done.stdout)
     assert "refused, as it should be" in done.stdout
+    rows = [line.split("\t") for line in (tmp_path / "status.txt").read_text().splitlines()[2:]]
+    assert [row[0] for row in rows if "-" not in row] == ["1", "2", "3"], rows
     assert "peer did not return a certificate" in logs
     assert "Traceback" not in logs
 

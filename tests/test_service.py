@@ -9,7 +9,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from urllib.request import urlopen
 
 import pytest
@@ -19,16 +18,16 @@ from twisted.logger import LogEvent, globalLogPublisher
 
 from tests.cell_processes import CellProcesses
 from tests.server.test_cell_member import COUNTERS
-from tests.server_process import POLL_INTERVAL_S, ROOT, START_TIMEOUT_S, TWISTD, ServerProcess, free_port
-from tests.status.fakes import Server
+from tests.server_process import ROOT, TWISTD, ServerProcess, free_port
+from tests.support.waiting import wait_for_text
 from znoded import service
 from znoded.command import main
-from znoded.config import Config, parse
+from znoded.config import parse
 from znoded.daemon import service as daemon
-from znoded.server.backups import Backups
-from znoded.service import MemberService, Options, makeService
-from znoded.status.four_letter_words import Words
-from znoded.tree.tree import Tree
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.member import assemble_member, member_features
+from znoded.daemon.service import ServerService
+from znoded.service import Options, makeService
 
 
 def options(*arguments: str) -> Options:
@@ -40,14 +39,9 @@ def options(*arguments: str) -> Options:
 class FakeMember:
     """A member whose start and stop are in the hands of the test."""
 
-    def __init__(self, config: Config, reactor: object) -> None:
-        self.tree, self.migration = Tree(), SimpleNamespace()
+    def __init__(self) -> None:
         self.starting: Deferred[None] = Deferred()
         self.stopped = False
-        self.config = config
-        self.replica = self.feed = None
-        self.backups = Backups(reactor, None, None)
-        self.words = Words(Server(config), ())
 
     def start(self) -> Deferred[None]:
         return self.starting
@@ -55,9 +49,6 @@ class FakeMember:
     def stop(self) -> Deferred[None]:
         self.stopped = True
         return succeed(None)
-
-    def look_at_readiness(self) -> Deferred[str]:
-        return succeed("")
 
 
 @pytest.fixture
@@ -67,13 +58,9 @@ def reactor() -> MemoryReactorClock:
 
 @pytest.fixture
 def member(monkeypatch: pytest.MonkeyPatch) -> FakeMember:
-    made = FakeMember(parse({}), None)
-
-    def configured(config: Config, _reactor: object) -> FakeMember:
-        made.words = Words(Server(config), ())
-        return made
-
-    monkeypatch.setattr(service, "Member", configured)
+    made = FakeMember()
+    monkeypatch.setattr(FrontEnd, "start", made.start)
+    monkeypatch.setattr(FrontEnd, "stop", made.stop)
     return made
 
 
@@ -103,8 +90,8 @@ def log_events() -> Iterator[list[LogEvent]]:
 
 
 @pytest.fixture
-def member_service(member: FakeMember, reactor: MemoryReactorClock) -> Iterator[MemberService]:
-    made = MemberService(parse({"admin": {"listen": "tcp:8080"}}), reactor)
+def member_service(member: FakeMember, reactor: MemoryReactorClock) -> Iterator[ServerService]:
+    made = ServerService("member", parse({"admin": {"listen": "tcp:8080"}}), member_features, reactor)
     made.startService()
     reactor.run()
     yield made
@@ -152,13 +139,13 @@ def test_a_bad_configuration_ends_the_process_with_its_message(arguments: list[s
 
 
 def test_the_admin_listener_is_there_before_the_member_has_recovered(
-    member_service: MemberService, reactor: MemoryReactorClock
+    member_service: ServerService, reactor: MemoryReactorClock
 ) -> None:
     assert [port for port, *_ in reactor.tcpServers] == [8080]
 
 
 def test_no_admin_listener_is_opened_when_none_is_wanted(member: FakeMember, reactor: MemoryReactorClock) -> None:
-    made = MemberService(parse({"admin": {"listen": ""}}), reactor)
+    made = ServerService("member", parse({"admin": {"listen": ""}}), member_features, reactor)
     made.startService()
     reactor.run()
     assert not reactor.tcpServers
@@ -167,7 +154,7 @@ def test_no_admin_listener_is_opened_when_none_is_wanted(member: FakeMember, rea
 
 
 def test_a_member_that_is_stopped_while_it_starts_is_stopped_after_that(
-    member_service: MemberService, member: FakeMember
+    member_service: ServerService, member: FakeMember
 ) -> None:
     stopping = member_service.stopService()
     assert not member.stopped
@@ -177,14 +164,14 @@ def test_a_member_that_is_stopped_while_it_starts_is_stopped_after_that(
 
 
 def test_a_member_that_cannot_start_ends_the_process_with_the_reason(
-    member_service: MemberService, member: FakeMember, failures: list[str]
+    member_service: ServerService, member: FakeMember, failures: list[str]
 ) -> None:
     member.starting.errback(OSError("the disk is gone"))
     assert failures == ["the member cannot start: the disk is gone"]
 
 
 def test_an_unforeseen_error_at_start_leaves_its_traceback(
-    member_service: MemberService, member: FakeMember, failures: list[str], log_events: list[LogEvent]
+    member_service: ServerService, member: FakeMember, failures: list[str], log_events: list[LogEvent]
 ) -> None:
     member.starting.errback(KeyError("what"))
     assert failures
@@ -192,7 +179,7 @@ def test_an_unforeseen_error_at_start_leaves_its_traceback(
 
 
 def test_a_member_that_could_not_start_is_still_stopped(
-    member_service: MemberService, member: FakeMember, failures: list[str]
+    member_service: ServerService, member: FakeMember, failures: list[str]
 ) -> None:
     member.starting.errback(OSError("no"))
     member_service.stopService()
@@ -202,7 +189,7 @@ def test_a_member_that_could_not_start_is_still_stopped(
 @pytest.mark.parametrize("name", ["member1", "member2", "member3", "member4"])
 def test_a_configuration_that_lists_members_starts_a_member_of_a_cell(tmp_path: Path, name: str) -> None:
     config = options(f"--config={ROOT}/conf/cell/{name}.toml", f"--data-dir={tmp_path}").config
-    assert not MemberService(config, MemoryReactorClock())._member.replica.standalone
+    assert not assemble_member(config, MemoryReactorClock()).backend.standalone
 
 
 class TestCheckConfig:
@@ -247,8 +234,8 @@ def test_twistd_fails_when_the_port_is_taken(tmp_path: Path) -> None:
     assert "Traceback" not in ended.stderr + ended.stdout
 
 
-def test_twistd_serves_and_ends_in_good_order_on_sigterm(znoded_server: Callable[..., ServerProcess]) -> None:
-    server = znoded_server()
+def test_twistd_serves_and_ends_in_good_order_on_sigterm(start_server: Callable[..., ServerProcess]) -> None:
+    server = start_server()
     assert server.serves()
     assert server.stop() == -signal.SIGTERM
     assert "Server Shut Down." in server.log_path.read_text()
@@ -258,10 +245,7 @@ def test_a_member_that_waits_for_its_cell_ends_on_sigterm(tmp_path: Path) -> Non
     member = CellProcesses(tmp_path, lambda _number: "")[0]
     member.launch()
     try:
-        deadline_s = time.monotonic() + START_TIMEOUT_S
-        while "waiting to bootstrap or join" not in member.log_path.read_text():
-            assert time.monotonic() < deadline_s
-            time.sleep(POLL_INTERVAL_S)
+        wait_for_text(member.log_path, "waiting to bootstrap or join")
     finally:
         member.stop()
     log = member.log_path.read_text()
@@ -270,9 +254,9 @@ def test_a_member_that_waits_for_its_cell_ends_on_sigterm(tmp_path: Path) -> Non
     assert "Traceback" not in log
 
 
-def test_every_metric_of_a_member_is_documented(znoded_server: Callable[..., ServerProcess]) -> None:
+def test_every_metric_of_a_member_is_documented(start_server: Callable[..., ServerProcess]) -> None:
     api_port = free_port()
-    server = znoded_server(f'[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n')
+    server = start_server(f'[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n')
     urlopen(f"http://127.0.0.1:{api_port}/v1/openapi.json").close()
     with urlopen(f"http://127.0.0.1:{server.admin_port}/metrics") as answer:
         families = re.findall(r"^# TYPE (znoded_\w+)", answer.read().decode(), re.MULTILINE)
@@ -284,6 +268,7 @@ def test_every_metric_of_a_member_is_documented(znoded_server: Callable[..., Ser
     in_a_cell = documented.pop("In a cluster")
     del documented["Certificates"], documented["During a live migration"], documented["Tenants"]
     del documented["A proxy"], documented["Workers"]
+    documented["Quotas and sequence counters"] = {"znoded_quotas_exceeded", "znoded_sequence_number_max"}
     documented["Backups"].remove("znoded_last_backup_timestamp_seconds")  # none was made
     assert set(families) == set().union(*documented.values())
     assert {f"znoded_{name}" for name in COUNTERS} <= in_a_cell

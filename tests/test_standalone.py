@@ -15,7 +15,7 @@ from tests.server_process import ServerProcess
 from tests.zab_raft.members import JournalMember
 from tests.zab_raft.test_replica import GatedFiles
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.replica.replica import STOP_PATIENCE_S
+from znoded.zab_raft.replica.replica import STOP_TIMEOUT_S
 from znoded.zab_raft.storage.directory import DataDirectory
 
 LISTENING = "0A"
@@ -29,8 +29,8 @@ def listening_ports(pid: int) -> set[int]:
     }
 
 
-def test_it_shows_nothing_of_a_cluster(znoded_server: Callable[..., ServerProcess]) -> None:
-    server = znoded_server("[tree]\nreconfig = true\n")
+def test_it_shows_nothing_of_a_cluster(start_server: Callable[..., ServerProcess]) -> None:
+    server = start_server("[tree]\nreconfig = true\n")
     client = KazooClient(server.address)
     client.start(30)
     try:
@@ -66,7 +66,7 @@ def test_a_stop_waits_for_a_slow_disk(tmp_path: Path) -> None:
         member.replica.propose([command])
         member.reactor.advance(0)
     stopped = member.replica.stop()
-    member.reactor.advance(10 * STOP_PATIENCE_S)
+    member.reactor.advance(10 * STOP_TIMEOUT_S)
     files.gate.set()
     member.reactor.result_of(stopped)
     assert member.journal.commands == [b"a", b"b", b"c"]

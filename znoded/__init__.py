@@ -1,3 +1,6 @@
-"""A coordination service that speaks the ZooKeeper client protocol."""
+"""A coordination service that speaks the ZooKeeper client protocol.
 
-__version__ = "0.3.0"
+PYTEST_DONT_REWRITE: without this word, pytest warns if a package with a plugin was imported before it started.
+"""
+
+__version__ = "0.4.0"

@@ -1,4 +1,4 @@
-"""The `znoded` command: what an operator does beside running the server, which is `twistd znoded`."""
+"""The `znoded` command: it runs servers, and does what an operator needs beside them."""
 
 from __future__ import annotations
 
@@ -10,10 +10,13 @@ from pkgutil import resolve_name
 import click
 
 from znoded import __version__
+from znoded.cli.completion import register_shells
+from znoded.cli.suggestions import with_suggestion
 
 #: Each is imported when it is used, so that one subcommand does not wait for the libraries of all others.
 SUBCOMMANDS = {
     "acl": "znoded.cli.acl:acl",
+    "alarms": "znoded.cli.alarms:alarms",
     "backup": "znoded.cli.backup:backup",
     "certs": "znoded.cli.certs:certs",
     "check-config": "znoded.cli.check_config:check_config",
@@ -26,13 +29,16 @@ SUBCOMMANDS = {
     "history": "znoded.cli.history:history",
     "import": "znoded.cli.import_:import_",
     "load": "znoded.cli.load:load",
+    "lock": "znoded.cli.lock:lock",
     "locks": "znoded.cli.locks:locks",
     "ls": "znoded.cli.reading:ls",
     "members": "znoded.cli.members:members",
     "migrate": "znoded.cli.migrate:migrate",
+    "proxy": "znoded.cli.serve:proxy",
     "recover": "znoded.cli.recover:recover",
     "restore": "znoded.cli.restore:restore",
     "rm": "znoded.cli.writing:rm",
+    "serve": "znoded.cli.serve:serve",
     "sessions": "znoded.cli.sessions:sessions",
     "set": "znoded.cli.writing:set_",
     "stat": "znoded.cli.reading:stat",
@@ -62,7 +68,7 @@ class _Subcommands(click.Group):
 @click.group(cls=_Subcommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
 @click.version_option(__version__, message="znoded %(version)s")
 def _znoded() -> None:
-    """Operate a znoded cluster. To run a server: twistd -n --pidfile= znoded (or znoded-proxy)."""
+    """Run and operate a znoded cluster. To start a server: znoded serve"""
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -72,17 +78,21 @@ def main(arguments: list[str] | None = None) -> int:
     """
     if isinstance(sys.stdout, io.TextIOWrapper):  # a name may have characters that the terminal's encoding lacks
         sys.stdout.reconfigure(errors="backslashreplace")
+    register_shells()
     try:
         status = _znoded.main(arguments, prog_name="znoded", standalone_mode=False)
         sys.stdout.flush()
     except click.UsageError as error:
-        error.show()
+        with_suggestion(error).show()
         return error.exit_code
     except click.ClickException as error:
         print(error.format_message(), file=sys.stderr)
         return error.exit_code
     except click.Abort:
         return INTERRUPTED
+    except MemoryError:
+        print("out of memory: the data is larger than this process may hold", file=sys.stderr)
+        return 1
     except BrokenPipeError:  # the reader has seen enough, as with `grep -q`; Python would complain at exit
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1

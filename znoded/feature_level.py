@@ -20,6 +20,8 @@ class Level(IntEnum):
     ONE_ENGINE = 2
     #: znoded 0.3: moving tenants between cells.
     TENANT_MOVES = 3
+    #: znoded 0.4: incarnations in the membership, confirmed session reports, digests at proxies.
+    SAFETY = 4
 
 
 #: The highest level that this version supports.

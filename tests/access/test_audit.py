@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import getpass
+import re
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from tests.api.harness import ApiHouse
 from tests.jute.factory import i4, request, string
 from tests.server.harness import close, create, get_data, set_data
+from znoded.access import audit
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest
@@ -87,6 +89,30 @@ def test_a_client_can_neither_forge_a_line_nor_leave_unseen(house: Audited) -> N
             "operation=create\tznode=/a\tznode_type=persistent\tresult=success"
         )
     ]
+
+
+@pytest.mark.parametrize("filler", [b"\1", b"\xff"])
+def test_a_huge_path_or_acl_is_cut(house: Audited, filler: bytes) -> None:
+    acl = (Acl(1, b"nonsense", filler * 500_000),)
+    house.client().send(request(1, Op.SET_ACL, SetAclRequest(b"/" + filler * 500_000, acl, -1).encode()))
+    (line,) = house.lines()
+    assert len(line.encode()) < 600_000
+    assert "...(500001 bytes)\tacl=nonsense:" in line
+    assert line.endswith("result=failure")
+
+
+@pytest.mark.parametrize("max_bytes", [audit.MAX_REQUEST_BYTES, audit.FULL_LINES_BYTES + 10_000])
+def test_a_large_multi_with_a_long_login_shares_lines(house: Audited, monkeypatch, max_bytes: int) -> None:
+    is_cut = max_bytes < audit.MAX_REQUEST_BYTES
+    monkeypatch.setattr(audit, "MAX_REQUEST_BYTES", max_bytes)
+    client, paths = house.client(), [f"/n{number}" for number in range(2_000)]
+    client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"u" * 4_000 + b":secret")))
+    multi = MultiRequest(tuple((Op.CREATE, CreateRequest(path.encode(), b"", OPEN, 0)) for path in paths))
+    client.send(request(1, Op.MULTI, multi.encode()))
+    text = "\n".join(house.lines())
+    logged, omitted = re.findall(r"\tznode=([^\t]*)", text), sum(map(int, re.findall(r"\tomitted=(\d+)", text)))
+    assert len(text) < 600_000
+    assert (logged, omitted > 0) == (paths[: len(paths) - omitted], is_cut)
 
 
 def test_writes_of_the_native_api_are_logged_with_their_client(house: Audited) -> None:

@@ -6,17 +6,14 @@ import base64
 from pathlib import Path
 
 import pytest
-from twisted.web.server import Request
-from twisted.web.test.requesthelper import DummyChannel
 
+from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, House, create, exists, get_data, ping
-from znoded.access.auth import AuthFailed
 from znoded.access.logins import with_superuser
 from znoded.access.operator import OperatorAccess
 from znoded.access.sasl import DIGEST_URI, DigestMd5Client
-from znoded.access.viewer import Viewer
 from znoded.config import AuthConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -86,17 +83,9 @@ def test_the_native_api_is_no_way_around(login: str | None, status: int) -> None
 
 
 def test_the_admin_listener_is_no_way_around(tmp_path: Path) -> None:
-    config = House(**KEYS).member.config.auth
-    operators = OperatorAccess(str(tmp_path), config)
-
-    def viewer(login: str | None) -> Viewer:
-        asked = Request(DummyChannel())
-        if login:
-            asked.requestHeaders.addRawHeader("authorization", basic(login))
-        return Viewer.of(asked, config, operators)
-
-    for login in None, "app:o":
-        with pytest.raises(AuthFailed, match="is required"):
-            viewer(login)
-    assert (b"sasl", b"app") in viewer("app:a").identities
+    house = ApiHouse(**KEYS)
+    admin, operators = Admin.of(house), OperatorAccess(str(tmp_path), house.member.config.auth)
+    for login in "", "app:o":
+        assert "is required" in admin.json("/znode?path=/", user=login)[1]["error"]
+    assert admin.ask("/znode?path=/", user="app:a").status == 200
     assert [operators.allows(basic(login).encode()) for login in ("ops:o", "ops:a", "app:a")] == [True, False, False]

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from twisted.logger import capturedLogs
-from twisted.web.test.requesthelper import DummyRequest
 
+from tests.admin.harness import Admin
 from znoded.access.operator import TOKEN_FILE, OperatorAccess, read_token
-from znoded.admin.guard import OperatorOnly
-from znoded.admin.health import Health
-from znoded.config import AuthConfig
+from znoded.config import AuthConfig, parse
+from znoded.member.membership_routes import Members
 
 AUTH = AuthConfig(super_digest="super:D/InIHSb7yEEbrWz8b9l71RjZJU=", sasl_users={"super": "sasl", "bob": "secret"})
 
@@ -59,9 +60,8 @@ def test_a_token_that_cannot_be_written_is_only_logged(tmp_path: Path) -> None:
     ],
 )
 def test_a_guarded_route_answers_the_superuser_only(tmp_path: Path, authorization: bytes | None, status: int) -> None:
-    request = DummyRequest([])
-    if authorization is not None:
-        request.requestHeaders.setRawHeaders(b"authorization", [authorization])
-    body = OperatorOnly(Health(), OperatorAccess(str(tmp_path), AUTH)).render(request)
-    assert (request.responseCode or 200) == status
-    assert (b"--auth" in body) == (status != 200)
+    members = Members(dict, AsyncMock(**{"by_token.return_value": []}))
+    admin = Admin(members, config=replace(parse({}, {}), auth=AUTH), data_dir=tmp_path)
+    headers = {} if authorization is None else {"Authorization": authorization.decode("latin-1")}
+    answer = admin.text("/members", fields={"remove": [3]}, headers=headers)
+    assert (answer[0], "--auth" in answer[1]) == (status, status != 200)

@@ -17,6 +17,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import AccumulatingProtocol, StringTransport
 
 from tests.pki import PASSWORD, Issued, Pki
+from tests.support.waiting import wait_until
 from znoded.access.tls import settings_of
 from znoded.config import ConfigError, parse
 from znoded.config.tls_tables import TLS_1_2_SUITES
@@ -30,7 +31,7 @@ def pki(tmp_path: Path) -> Pki:
 
 
 def server(pki: Pki, clock=time.monotonic, **keys: object) -> ReloadingContext:
-    keys.setdefault("certificate", pki.issue("server").pem)
+    keys["certificate"] = keys.get("certificate") or pki.issue("server").pem
     table = {name: str(value) if isinstance(value, Path) else value for name, value in keys.items()}
     return ReloadingContext(settings_of(parse({"admin": {"tls": table}}).admin.tls), clock)
 
@@ -129,10 +130,7 @@ def test_a_list_is_downloaded_for_trusted_certificates_only(pki: Pki, tmp_path: 
         pki.revoke(bob)
         context = server(pki, client_ca=pki.ca, crl_distribution_points=True)
         assert "not signed by a trusted CA" in handshake(context, other.issue("eve"))
-        deadline_s = time.monotonic() + 30
-        while "TLSv" not in handshake(context, ann):
-            assert time.monotonic() < deadline_s
-            time.sleep(0.01)
+        wait_until(lambda: "TLSv" in handshake(context, ann))
         assert "is revoked" in handshake(context, bob)
         web.shutdown()
     assert set(asked) == {"/ca.crl"}

@@ -11,7 +11,7 @@ from twisted.internet.testing import StringTransport
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
-from znoded.admin.connections import BODY_BYTES, STALLED_S, OperatorSite
+from znoded.http.limits import BODY_BYTES, STALLED_S, OperatorSite
 from znoded.net.http import REQUEST_TIMEOUT_S
 
 CONNECTIONS = 4
@@ -56,8 +56,8 @@ def site(clock: Clock) -> OperatorSite:
 
 
 def closed(site: OperatorSite) -> dict[str, float]:
-    figures: list[Any] = list(site.figures())
-    return {each.labels["reason"]: each.value for each in figures if "reason" in each.labels and each.value}
+    metrics: list[Any] = list(site.metrics())
+    return {each.labels["reason"]: each.value for each in metrics if "reason" in each.labels and each.value}
 
 
 @pytest.mark.parametrize("sent", [b"", get(), b"GET / HT", b"POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nx"])
@@ -155,4 +155,4 @@ def test_a_closed_connection_leaves_no_timer_and_frees_its_place(site: OperatorS
         caller.channel.connectionLost()
     clock.advance(0)
     assert not clock.getDelayedCalls()
-    assert next(site.figures()).value == 0
+    assert next(site.metrics()).value == 0

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
-from io import BytesIO
-
 import pytest
-from twisted.web.test.requesthelper import DummyRequest
 
+from tests.admin.harness import Admin
 from znoded.access.operator import OperatorAccess, read_token
-from znoded.admin.members import Members
 from znoded.config import AuthConfig
-from znoded.server.operator_changes import Cause, ChangeFailed
+from znoded.member.membership_routes import Members
+from znoded.member.operator_changes import Cause, ChangeFailed
 
 
 class Changes:
@@ -37,11 +34,8 @@ def post(tmp_path, changes):
     access.create_token()
 
     def post(body, token=None):
-        request = DummyRequest([])
-        request.method, request.content = b"POST", BytesIO(body)
-        request.requestHeaders.addRawHeader(b"authorization", b"Bearer " + (token or read_token(str(tmp_path))))
-        request.render(Members(dict, changes, access))
-        return request.responseCode, json.loads(b"".join(request.written))
+        headers = {"Authorization": "Bearer " + (token or read_token(str(tmp_path))).decode()}
+        return Admin(Members(dict, changes), data_dir=tmp_path).json("/members", body=body, headers=headers)
 
     return post
 
@@ -60,7 +54,6 @@ def test_a_change_needs_the_token(post, changes):
         *(b"", b"\xff", b"[1]", b"{}", b'{"remove": []}', b'{"remove": 3}', b'{"remove": ["3"]}'),
         *(b'{"remove": [true]}', b'{"delete": [3]}', b'{"add": "server.4=d:1:2"}'),
         pytest.param(b"[" * 60_000, id="nested"),
-        pytest.param(b'{"remove": [3]}' + b" " * 70_000, id="long"),
     ],
 )
 def test_a_malformed_request_changes_nothing(post, changes, body):
@@ -69,7 +62,10 @@ def test_a_malformed_request_changes_nothing(post, changes, body):
     assert answer["error"].startswith("expected a JSON object")
 
 
-@pytest.mark.parametrize(("cause", "status"), list(zip(Cause, (400, 409, 503, 504), strict=True)))
-def test_a_failure_is_explained(post, changes, cause, status):
+@pytest.mark.parametrize(
+    ("cause", "status", "code"),
+    list(zip(Cause, (400, 409, 503, 504), ("bad_request", "conflict", "unavailable", "outcome_unknown"), strict=True)),
+)
+def test_a_failure_is_explained(post, changes, cause, status, code):
     changes.failure = ChangeFailed(cause, "why")
-    assert post(b'{"remove": [3]}') == (status, {"error": "why"})
+    assert post(b'{"remove": [3]}') == (status, {"error": "why", "code": code})

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import re
 import socket
-import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 
 from tests.cell_processes import CellProcesses
-from tests.server_process import POLL_INTERVAL_S, START_TIMEOUT_S, ServerProcess, free_port
-from znoded.admin.connections import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
+from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
+from znoded.testing.process import START_TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -30,19 +31,9 @@ def word(member: ServerProcess, text: bytes) -> bytes:
         return b"".join(iter(lambda: connection.recv(4096), b""))
 
 
-def wait_until(condition: Callable[[], bool]) -> None:
-    deadline_s = time.monotonic() + START_TIMEOUT_S
-    while time.monotonic() < deadline_s:
-        with suppress(OSError):
-            if condition():
-                return
-        time.sleep(POLL_INTERVAL_S)
-    pytest.fail("the condition never held")
-
-
-def test_leaked_connections_neither_pile_up_nor_keep_a_scrape_out(znoded_server: Callable[..., ServerProcess]) -> None:
+def test_leaked_connections_neither_pile_up_nor_keep_a_scrape_out(start_server: Callable[..., ServerProcess]) -> None:
     metrics_port = free_port()
-    server = znoded_server(f'[metrics]\nlisten = "tcp:{metrics_port}:interface=127.0.0.1"\n')
+    server = start_server(f'[metrics]\nlisten = "tcp:{metrics_port}:interface=127.0.0.1"\n')
     before = scrape(metrics_port)["open_file_descriptor_count"]
     with ExitStack() as leaked:
         for port in (server.admin_port, metrics_port) * 200:
@@ -58,7 +49,7 @@ def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) ->
     cell = CellProcesses(tmp_path, lambda _number: "")
     try:
         cell[0].launch()
-        wait_until(lambda: word(cell[0], b"ruok") == b"imok")
+        wait_until(lambda: word(cell[0], b"ruok") == b"imok", ignoring=OSError)
         assert (cell[0].mode(), scrape(cell[0].admin_port)["znoded_serving"]) == ("", 0)
         cell.start()
         leader = cell.leader()
@@ -68,9 +59,9 @@ def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) ->
         first, second = (member for member in cell if member is not leader)
         changes = scrape(first.admin_port)["znoded_leader_changes_total"]
         leader.kill()
-        wait_until(lambda: scrape(first.admin_port)["znoded_leader_changes_total"] > changes)
+        wait_until(lambda: scrape(first.admin_port)["znoded_leader_changes_total"] > changes, ignoring=OSError)
         second.kill()
-        wait_until(lambda: word(first, b"isro") == b"ro")
+        wait_until(lambda: word(first, b"isro") == b"ro", ignoring=OSError)
         found = scrape(first.admin_port)
         assert (first.mode(), found["znoded_serving"]) == ("", 0)
         assert found["znoded_election_duration_seconds_count"] >= 2

@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 
 from tests.server.harness import House, Transport
 from znoded.api.site import ApiSite
+from znoded.daemon.native_api import api_backend
 
 Fields = dict[str, Any]
 
@@ -28,9 +29,9 @@ class ApiHouse(House):
 
     def __init__(self, **keys: Any) -> None:
         super().__init__(**keys)
-        started_ms = self.member.monotonic_ms()
-        self.member.monotonic_ms = lambda: started_ms + int(self.clock.seconds() * 1000)  # type: ignore[method-assign]
-        self.site = ApiSite(self.member, self.clock)
+        started_ms = self.member.state.monotonic_ms()
+        self.member.state.monotonic_ms = lambda: started_ms + int(self.clock.seconds() * 1000)  # type: ignore[method-assign]
+        self.site = ApiSite(api_backend(self.member))
         self.site.start()
         self.settle()
 

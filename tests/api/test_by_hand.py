@@ -168,7 +168,7 @@ def test_a_public_name_is_refused_over_http_1_0_too(house: ApiHouse):
 
 
 def test_a_resuming_browser_gets_a_temporary_error_as_an_event(house: ApiHouse):
-    house.member.serving = False
+    house.member.availability.serving = False
     assert house.refused("watch?key=/a", headers={"Accept": "text/event-stream"}) == "not_leader"
     client = house.dial()
     client.send("watch?key=/a", headers={"Accept": "text/event-stream", "Last-Event-ID": "1"})

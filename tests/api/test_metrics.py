@@ -9,15 +9,15 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.api.harness import ApiHouse
 from tests.api.test_streams import watch
 from tests.api.test_unread import MIB, block_after_each_write
-from znoded.api.metrics import api_figures
+from znoded.api.metrics import api_metrics
 from znoded.api.site import ApiSite
-from znoded.status.prometheus import FigureCollector
+from znoded.status.prometheus import MetricCollector
 
 
-def figures(api: ApiSite | None) -> dict[tuple[str, ...], float]:
+def metrics(api: ApiSite | None) -> dict[tuple[str, ...], float]:
     """Each metric by its name and the values of its labels."""
     registry = CollectorRegistry()
-    registry.register(FigureCollector(lambda: api_figures(api)))
+    registry.register(MetricCollector(lambda: api_metrics(api)))
     families = text_string_to_metric_families(generate_latest(registry).decode())
     samples = [sample for family in families for sample in family.samples if not sample.name.endswith("_created")]
     told: dict[tuple[str, ...], float] = {}
@@ -35,7 +35,7 @@ def test_requests_are_counted_by_operation_and_result(house: ApiHouse) -> None:
     assert house.refused("nothing") == "no_such_page"
     house.done("openapi.json")
     watch(house, "prefix=/a")
-    told = {key[1:]: value for key, value in figures(house.site).items() if key[0] == "requests_total"}
+    told = {key[1:]: value for key, value in metrics(house.site).items() if key[0] == "requests_total"}
     assert told == {
         ("txn", "ok"): 1,
         ("get", "ok"): 1,
@@ -49,7 +49,7 @@ def test_requests_are_counted_by_operation_and_result(house: ApiHouse) -> None:
 
 def test_what_was_refused_before_it_was_read_is_counted_too(house: ApiHouse) -> None:
     house.dial().channel.dataReceived(b"POST /v1/txn HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n")
-    assert figures(house.site)["requests_total", "none", "value_too_large"] == 1
+    assert metrics(house.site)["requests_total", "none", "value_too_large"] == 1
 
 
 def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(house: ApiHouse) -> None:
@@ -59,10 +59,10 @@ def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(house: ApiHou
     waiting = house.dial()
     waiting.send("lock/acquire", ask)
     house.settle()
-    assert figures(house.site)["waiting_acquires",] == 1
+    assert metrics(house.site)["waiting_acquires",] == 1
     waiting.drop()
     house.settle()
-    told = figures(house.site)
+    told = metrics(house.site)
     assert told["waiting_acquires",] == 0
     assert told["requests_total", "lock_acquire", "ok"] == 1
     assert told["requests_total", "lock_acquire", "client_gone"] == 1
@@ -70,25 +70,25 @@ def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(house: ApiHou
 
 def test_streams_and_connections_are_counted_while_they_are_open(house: ApiHouse) -> None:
     clients = [watch(house, "prefix=/a") for _ in range(3)]
-    told = figures(house.site)
+    told = metrics(house.site)
     assert (told["streams",], told["connections",]) == (3, 3)
     clients[0].drop()
     house.settle()
-    told = figures(house.site)
+    told = metrics(house.site)
     assert (told["streams",], told["connections",]) == (2, 2)
 
 
 def test_the_lag_is_that_of_the_stream_furthest_behind(house: ApiHouse) -> None:
     quick, slow = watch(house, "prefix=/a"), watch(house, "prefix=/a")
-    assert figures(house.site)["stream_lag",] == 0
+    assert metrics(house.site)["stream_lag",] == 0
     block_after_each_write(slow)
     for _ in range(3):
         house.put("/a")
-    assert figures(house.site)["stream_lag",] == 3
+    assert metrics(house.site)["stream_lag",] == 3
     house.put("/other")
     slow.drop()
     house.settle()
-    assert figures(house.site)["stream_lag",] == 0
+    assert metrics(house.site)["stream_lag",] == 0
     assert quick.lines()
 
 
@@ -96,9 +96,9 @@ def test_a_stream_that_catches_up_lags(house: ApiHouse) -> None:
     after = house.put("/a")
     house.put("/a")
     house.dial().send(f"watch?prefix=/a&after={after}")
-    assert figures(house.site)["stream_lag",] == 1
+    assert metrics(house.site)["stream_lag",] == 1
     house.settle()
-    assert figures(house.site)["stream_lag",] == 0
+    assert metrics(house.site)["stream_lag",] == 0
 
 
 def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
@@ -106,13 +106,13 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
     client = watch(house, "prefix=/a")
     block_after_each_write(client)
     house.put("/a", bytes(500_000))
-    told = figures(house.site)
+    told = metrics(house.site)
     assert MIB > told["unread_bytes",] > 500_000
     assert told["slow_readers_cut_total",] == 0
     house.put("/a", bytes(500_000))
-    told = figures(house.site)
+    told = metrics(house.site)
     assert (told["unread_bytes",], told["slow_readers_cut_total",]) == (0, 1)
 
 
-def test_an_api_that_is_not_served_has_no_figures() -> None:
-    assert figures(None) == {}
+def test_an_api_that_is_not_served_has_no_metrics() -> None:
+    assert metrics(None) == {}

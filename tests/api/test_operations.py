@@ -320,4 +320,4 @@ def test_one_that_waits_for_room_when_the_disk_fills_is_refused_for_that() -> No
 def test_that_a_key_is_not_there_is_told_of_a_revision(house: ApiHouse) -> None:
     error = house.ask("get", {"key": "/none"})[1]["error"]
     assert error["code"] == "no_such_key"
-    assert (error["revision"], error["consistency"]) == (house.member.zxid, "linearizable")
+    assert (error["revision"], error["consistency"]) == (house.member.state.zxid, "linearizable")

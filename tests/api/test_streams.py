@@ -88,22 +88,22 @@ def test_a_watch_begins_with_what_comes_after_it(house: ApiHouse) -> None:
     house.put("/a")
     client = watch(house, "key=/a")
     (line,) = client.lines()
-    assert line == {"type": "progress", "revision": house.member.zxid}
+    assert line == {"type": "progress", "revision": house.member.state.zxid}
 
 
 def test_a_revision_of_the_future_is_refused(house: ApiHouse) -> None:
-    assert house.refused(f"watch?key=/a&after={house.member.zxid + 1}") == "future_revision"
+    assert house.refused(f"watch?key=/a&after={house.member.state.zxid + 1}") == "future_revision"
 
 
 def test_a_past_that_is_gone_is_named_with_the_oldest_there_is(house: ApiHouse) -> None:
     house.put("/a")
-    house.member.tree.history.oldest = house.member.zxid
+    house.member.tree.history.oldest = house.member.state.zxid
     status, content = house.ask("watch?key=/a&after=1")
-    assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", house.member.zxid)
+    assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", house.member.state.zxid)
 
 
 def test_no_watch_goes_on_from_before_the_loss_of_a_majority(house: ApiHouse) -> None:
-    lost = house.member.zxid + 5
+    lost = house.member.state.zxid + 5
     tree = house.member.tree
     first_zxid, tree.jumps = tree.jumps.after_loss(tree.zxid, 1 << 50)
     tree.move_zxid(first_zxid)
@@ -356,7 +356,7 @@ def test_no_event_is_told_twice_left_out_or_out_of_order(steps: list[str], choos
     house = ApiHouse()
     changes: list[tuple[int, str, str]] = []
     readers: list[Reader] = []
-    start = house.member.zxid
+    start = house.member.state.zxid
     for step in steps:
         if step == "put":
             key = choose.choice(["/a", "/a/b", "/a/c"])
@@ -370,7 +370,7 @@ def test_no_event_is_told_twice_left_out_or_out_of_order(steps: list[str], choos
         elif step == "other":
             house.put("/other")
         elif step == "watch":
-            readers.append(Reader(house, choose.choice([start, house.member.zxid])))
+            readers.append(Reader(house, choose.choice([start, house.member.state.zxid])))
         elif readers:
             getattr(choose.choice(readers), step)()
     for reader in readers:
@@ -466,3 +466,12 @@ def test_observers_who_may_not_read_the_election_any_more_are_told_nothing(house
     house.done("election/campaign", campaign, user=ALICE)
     assert [line.get("error", {}).get("code") for line in observer.lines()] == [None, "no_auth"]
     assert leaders(alice) == [None, b64(b"one")]
+
+
+def test_a_watcher_of_a_tree_that_diverged_is_told_to_read_again(house: ApiHouse) -> None:
+    client = watch(house, "prefix=/")
+    house.put("/a")
+    client.lines()
+    house.member.disown_answers()
+    house.pass_time(2)
+    assert '"compacted"' in json.dumps(client.lines()[-1])

@@ -145,7 +145,7 @@ def test_who_has_kept_a_change_waiting_for_longest_is_cut_and_goes_on_later(smal
         block_after_each_write(client)
         clients.append(client)
     quick.lines()
-    seen = small.member.zxid
+    seen = small.member.state.zxid
     revisions = [small.put(f"/{number}", bytes(300_000)) for number in range(4)]
     assert [client.transport.aborted for client in clients] == [True, True, False, False]
     assert unread(small).total_bytes <= MIB

@@ -16,8 +16,8 @@ from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.api.test_streams import leaders
 from tests.tree.past import range_at
 from znoded.api import lock_operations, queues
-from znoded.api import sliced_sort as slices
 from znoded.api.queues import contender_of
+from znoded.http import reads as slices
 from znoded.tree.history import history
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.proposals import expire_session
@@ -89,7 +89,7 @@ def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHouse) -> No
     wide.settle()
     _, answer = asking.answer()
     assert told(answer) == [*keys[1:8], f"{LOCK}/x-lock-0000000009"]
-    assert answer["revision"] == wide.member.zxid
+    assert answer["revision"] == wide.member.state.zxid
 
 
 def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,7 +99,7 @@ def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHouse, monkeypat
     def fail(*_: object) -> None:
         raise AssertionError("it is looked through again")
 
-    monkeypatch.setattr(queues, "sorted_in_slices", fail)
+    monkeypatch.setattr(slices.Reads, "sorted_in_slices", fail)
     wide.put("/other")
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
     delete(wide, keys[3])
@@ -151,7 +151,7 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
     wide.commit()
     tree = wide.member.tree
     [session] = [each for each in tree.sessions.values() if each.ephemerals]
-    wide.member.propose(expire_session(tree.time_ms, session.id, session.attach, tree.term))
+    wide.member.backend.propose([expire_session(tree.time_ms, session.id, session.attach, tree.term)])
     wide.commit()
     firsts = []
     for _ in range(20):
@@ -174,7 +174,7 @@ def test_a_line_is_looked_through_again_after_another_members_state_came(wide: A
     keys = [contend(wide) for _ in range(9)]
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
     keys.append(contend(wide))
-    wide.member.tree.history.oldest = wide.member.zxid
+    wide.member.tree.history.oldest = wide.member.state.zxid
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
 
 
@@ -308,7 +308,7 @@ def page(house: ApiHouse, revision: int, after: str = "", **fields: Any) -> Http
 def test_a_range_is_of_one_revision_whatever_happens_between_its_slices(wide: ApiHouse) -> None:
     for name in ("b", "b-1", "b-2", "b/x", "b/y", "c", "c/z", "a", "d", "d/q", "d/r", "e"):
         wide.put(f"/r/{name}")
-    revision = wide.member.zxid
+    revision = wide.member.state.zxid
     expected = [path.decode() for path, _ in range_at(wide.member.tree.history, b"/r", revision, b"", 100)]
     keys: list[str] = []
     turns = 0
@@ -334,7 +334,7 @@ def test_children_are_sorted_once_for_all_pages_of_a_revision(wide: ApiHouse, mo
     for number in range(20):
         wide.put(f"/r/{number}")
     first = wide.done("range", {"prefix": "/r", "limit": 5})
-    monkeypatch.setattr(slices, "sorted_in_slices", None)
+    monkeypatch.setattr(slices.Reads, "sorted_in_slices", None)
     wide.put("/r/new")
     rest = wide.done("range", {"prefix": "/r", "after": first["items"][-1]["key"], "revision": first["revision"]})
     assert len(first["items"]) + len(rest["items"]) == 21

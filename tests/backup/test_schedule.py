@@ -1,6 +1,7 @@
 """Scheduled backups to a directory, with real servers: retention, failures, encryption, and reading them back."""
 
-import io
+import re
+import signal
 import sys
 import time
 from urllib.request import urlopen
@@ -10,8 +11,8 @@ import pytest
 
 from tests.cell_processes import CellProcesses
 from tests.migrate.test_commands import connected
-from tests.recipes.waiting import eventually
 from tests.server_process import ServerProcess
+from tests.support.waiting import wait_until
 from znoded.backup import age
 from znoded.backup.schedule import CHECK_S
 from znoded.backup.store import Stored, backups_among
@@ -38,19 +39,19 @@ def failures(server):
     return next(float(line.split()[1]) for line in lines if line.startswith("znoded_backup_failures_total"))
 
 
-def test_encrypted_backups_are_rotated_verified_and_restored(tmp_path, znoded_server, capsys):
+def test_encrypted_backups_are_rotated_verified_and_restored(tmp_path, start_server, capsys):
     folder, key = tmp_path / "backups", tmp_path / "key"
     folder.mkdir()
     others = [folder / "notes.txt", folder / Stored("0" * 8, 5, 1, False).name]
     for other in others:
         other.write_text("not this cluster's")
-    server = znoded_server(
+    server = start_server(
         f'[backup]\ndestination = "{folder}"\ninterval_ms = 1000\nkeep = 1\nage_recipients = ["{new_key(key)}"]\n'
     )
-    eventually(lambda: len(stored(folder)) > 1)
+    wait_until(lambda: len(stored(folder)) > 1)
     with connected(server.address) as client:
         zxid = client.create("/kept", b"plain-text" * 20_000, include_data=True)[1].czxid
-    eventually(lambda: all(each.zxid >= zxid for each in stored(folder)[1:]))
+    wait_until(lambda: all(each.zxid >= zxid for each in stored(folder)[1:]))
     server.stop()
     assert all(other.exists() for other in others)
     backup = folder / stored(folder)[-1].name
@@ -97,42 +98,40 @@ def test_check_config_refuses_what_would_stop_the_member(tmp_path, capsys, monke
     assert "znoded[backup]" in capsys.readouterr().err
 
 
-def test_a_failure_of_the_last_write_is_not_hidden_by_the_encryption():
-    class Full:
-        written = 0
+def test_a_failure_of_the_last_read_is_not_hidden_by_the_encryption():
+    pieces = [bytes(2000)]
 
-        def write(self, data):
-            self.written += len(data)
-            if self.written > 1000:
-                raise OSError("no space left")
-            return len(data)
+    def read(_count):
+        if not pieces:
+            raise OSError("the checkpoint is gone")
+        return pieces.pop()
 
     recipients = [pyrage.x25519.Identity.generate().to_public()]
-    with pytest.raises(OSError, match="no space left"):
-        age.encrypt(io.BytesIO(bytes(2000)).read, Full(), recipients)
+    with age.encrypted(read, recipients) as content, pytest.raises(OSError, match="the checkpoint is gone"):
+        content.read()
 
 
 @pytest.mark.slow
-def test_a_failed_backup_is_counted_and_retried(tmp_path, znoded_server):
+def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     (tmp_path / "volume").write_text("not mounted yet")
-    server = znoded_server(f'[backup]\ndestination = "{tmp_path}/volume/backups"\n')
-    eventually(lambda: failures(server))
+    server = start_server(f'[backup]\ndestination = "{tmp_path}/volume/backups"\n')
+    wait_until(lambda: failures(server))
     assert "a backup failed" in server.log_path.read_text()
     (tmp_path / "volume").unlink()
-    eventually(lambda: stored(tmp_path / "volume" / "backups"))
+    wait_until(lambda: stored(tmp_path / "volume" / "backups"))
     assert main(["backup", "--verify", str(tmp_path / "volume" / "backups")]) == 0
 
 
 @pytest.mark.slow
-def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tmp_path, znoded_server):
+def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tmp_path, start_server):
     folder = tmp_path / "backups"
-    server = znoded_server(f'[backup]\ndestination = "{folder}"\n')
-    eventually(lambda: stored(folder))
+    server = start_server(f'[backup]\ndestination = "{folder}"\n')
+    wait_until(lambda: stored(folder))
     server.stop()
     first = stored(folder)[0]
     (folder / first._replace(zxid=first.zxid + 100, time_s=first.time_s + 86_400).name).touch()
     server.start()
-    eventually(lambda: b"\nznoded_last_backup_timestamp_seconds " in metrics(server))
+    wait_until(lambda: b"\nznoded_last_backup_timestamp_seconds " in metrics(server))
     time.sleep(3 * CHECK_S)
     assert len(stored(folder)) == 2
 
@@ -140,10 +139,20 @@ def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tm
 @pytest.mark.slow
 def test_one_member_takes_each_backup_and_a_failover_does_not_repeat_it(tmp_path):
     with CellProcesses(tmp_path, lambda _number: f'[backup]\ndestination = "{tmp_path}/backups"\n') as cell:
-        eventually(lambda: stored(tmp_path / "backups"))
+        wait_until(lambda: stored(tmp_path / "backups"))
         time.sleep(1)  # the next one would have another name
         cell.leader().kill()
         url = f"http://127.0.0.1:{cell.leader().admin_port}/metrics"
-        eventually(lambda: b"\nznoded_last_backup_timestamp_seconds " in urlopen(url).read())
+        wait_until(lambda: b"\nznoded_last_backup_timestamp_seconds " in urlopen(url).read())
         assert len(stored(tmp_path / "backups")) == 1
         assert sum(member.log_path.read_text().count("a backup was written") for member in cell) == 1
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_stop_does_not_wait_for_a_store_that_hangs(tmp_path, start_server, bucket, is_encrypted):
+    bucket.answers_uploads.clear()
+    recipients = f'age_recipients = ["{new_key(tmp_path / "key")}"]' if is_encrypted else ""
+    server = start_server(f'[backup]\ndestination = "s3://backups"\ns3_endpoint = "{bucket.url}"\n{recipients}')
+    wait_until(lambda: bucket.part_sizes)
+    assert server.stop() in (0, -signal.SIGTERM)
+    assert not re.search("Traceback|did not finish|a backup", server.log_path.read_text())

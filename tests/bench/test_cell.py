@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from itertools import count
 from pathlib import Path
@@ -50,6 +51,17 @@ def test_servers_of_an_ensemble_know_each_other(tmp_path: Path, monkeypatch: pyt
     assert not cell.knows_serializable
 
 
+def test_relayed_servers_of_an_ensemble_know_only_their_own_quorum_port(tmp_path: Path) -> None:
+    texts = []
+    for member in zookeeper_cell(tmp_path, tmp_path, count(FIRST_PORT), relayed=True).members:
+        (member.directory / "data").mkdir(parents=True)
+        texts.append(member.configuration())
+    for number in (1, 2, 3):
+        ports = [re.findall(rf"server\.{number}=[\d.]+:(\d+)", text)[0] for text in texts]
+        own = ports.pop(number - 1)
+        assert ports[0] == ports[1] != own
+
+
 def test_workloads_of_one_server_and_of_cells_have_names_of_their_own() -> None:
     names = [workload.name for workload in (*WORKLOADS, *CELL_WORKLOADS)]
     assert len(set(names)) == len(names)
@@ -62,11 +74,13 @@ def test_a_cell_is_measured(
 ) -> None:
     monkeypatch.setattr("bench.run.find_jars", lambda _given: None)
     results = tmp_path / "results.json"
-    timing = ["--rounds", "1", "--seconds", "0.2", "--warm-up", "0"]
+    timing = ["--rounds", "1", "--seconds", "1", "--warm-up", "0"]
     files = ["--directory", str(tmp_path / "data"), "--json", str(results)]
-    only = ["--only", "cell-serializable-1", "--only", "cell-writes-1"]
+    names = ["cell-locks", "cell-serializable-1", "cell-writes-1", "cell-one-writer-leader-10ms"]
+    only = [f"--only={name}" for name in names]
     assert main(["--cell", "--port", str(FIRST_PORT + 50), *timing, *files, *only]) == 0
     measured = json.loads(results.read_text())["speed"]
-    assert [each["workload"] for each in measured] == ["cell-serializable-1", "cell-writes-1"]
+    assert [each["workload"] for each in measured] == names
     assert all(each["runs"]["znoded"][0]["requests"] > 0 for each in measured)
-    assert "| serializable reads, one at a time |" in capsys.readouterr().out
+    assert measured[-1]["runs"]["znoded"][0]["p50_ms"] >= 10
+    assert "| serializable reads, one at a time " in capsys.readouterr().out

@@ -17,8 +17,18 @@ from tests.cell_drill.cell import DrillCell, Member
 from tests.cell_drill.client import Client
 from tests.cell_drill.operator import Operator
 from tests.cell_drill.probe import Probe, Reads
-from tests.cell_drill.wire import PING, path_body
-from tests.crash.raw_client import CREATE, GET_DATA, MULTI, PERSISTENT, SET_DATA, Reply, create_body, set_data_body
+from tests.support.codec import (
+    CREATE,
+    GET_DATA,
+    MULTI,
+    PERSISTENT,
+    PING,
+    SET_DATA,
+    Reply,
+    create_body,
+    path_body,
+    set_data_body,
+)
 
 WRITES_MISSED = 200_000
 DATA = b"x" * 100

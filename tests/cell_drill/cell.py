@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import shutil
-import signal
-import time
 from collections.abc import Collection
 from pathlib import Path
 
-from tests.cell_drill.network import Network
 from tests.proxy_process import ProxyProcess
-from tests.server_process import POLL_INTERVAL_S, ServerProcess
+from tests.server_process import ServerProcess
+from znoded.testing.network import Network
+from znoded.testing.ports import HOST
 
-HOST = "127.0.0.1"
 LEADER_PATIENCE_S = 30.0
-START_PATIENCE_S = 120.0
 SUPER_CREDENTIAL = b"super:test"
 TOML = """tick_ms = 500
 [auth]
@@ -39,27 +35,7 @@ drain_ms = 1000
 FIRST_PROXY = 11
 
 
-class DrillProcess(ServerProcess):
-    """A member or a proxy."""
-
-    number: int
-
-    def wait_until_it_serves(self) -> None:
-        """Patiently: a start is no part of the drill, and the machine is busy. Raises RuntimeError."""
-        deadline_s = time.monotonic() + START_PATIENCE_S
-        while not self.serves():
-            if time.monotonic() > deadline_s:
-                raise RuntimeError(f"server {self.number} does not serve {START_PATIENCE_S:.0f} s after its start")
-            time.sleep(POLL_INTERVAL_S)
-
-    def pause(self) -> None:
-        os.kill(self.pid, signal.SIGSTOP)
-
-    def resume(self) -> None:
-        os.kill(self.pid, signal.SIGCONT)
-
-
-class Proxy(DrillProcess, ProxyProcess):
+class Proxy(ProxyProcess):
     """One proxy. `relay_ports` lead to its upstreams, by their numbers, unless the network is cut."""
 
     def __init__(self, directory: Path, number: int, base_port: int, upstreams: Collection[int]) -> None:
@@ -71,7 +47,7 @@ class Proxy(DrillProcess, ProxyProcess):
         self.admin_port = base_port + 100 + number
 
 
-class Member(DrillProcess):
+class Member(ServerProcess):
     """One member. Others reach it at `peer_port`, which leads to where it listens unless the network is cut."""
 
     def __init__(self, directory: Path, number: int, base_port: int, extra_toml: str, is_cuttable: bool) -> None:
@@ -139,7 +115,7 @@ class DrillCell:
         return [member for member in self.members.values() if member.runs]
 
     @property
-    def running_servers(self) -> list[DrillProcess]:
+    def running_servers(self) -> list[Member | Proxy]:
         """The members and the proxies that run."""
         return [*self.running, *(proxy for proxy in self.proxies.values() if proxy.runs)]
 
@@ -166,7 +142,6 @@ class DrillCell:
 
     def _end(self) -> None:
         for server in self.running_servers:
-            server.resume()
             server.kill()
         self.network.close()
 

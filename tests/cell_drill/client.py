@@ -6,8 +6,8 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
-from tests.cell_drill.wire import AUTH, CLOSE, PING, Connection, Event, auth_body
-from tests.crash.raw_client import Reply, Session
+from tests.support.asyncio_client import Connection
+from tests.support.codec import AUTH, CLOSE, PING, Event, Reply, Session, auth_body
 
 TIMEOUT_MS = 10_000
 PATIENCE_S = 1.5
@@ -15,7 +15,7 @@ CONNECT_PATIENCE_S = 3.0
 PING_INTERVAL_S = 0.5
 WATCH_INTERVAL_S = 0.05
 PAUSE_BETWEEN_MEMBERS_S = 0.03
-ALL_SEEN = Session(0, bytes(16), 0)
+ALL_SEEN = Session()
 
 
 class Expired(AssertionError):
@@ -28,13 +28,16 @@ class Client:
     `on_open` is called with each new connection before anybody else uses it, `on_event` with each watch event.
     """
 
-    def __init__(self, name: str, ports: Sequence[int], first: int = 0, patience_s: float = PATIENCE_S) -> None:
+    def __init__(
+        self, name: str, ports: Sequence[int], first: int = 0, patience_s: float = PATIENCE_S, host: str = "127.0.0.1"
+    ) -> None:
         self.name = name
         self.session = ALL_SEEN
         self.timeout_ms = TIMEOUT_MS
         self.on_open: Callable[[Connection], None] = lambda connection: None
         self.on_event: Callable[[Event], None] = lambda event: None
         self.reconnects = 0
+        self._host = host
         self._ports = ports
         self._port = ports[first % len(ports)]
         self._patience_s = patience_s
@@ -115,7 +118,7 @@ class Client:
         port, self._port = self._port, random.choice(self._ports)
         try:
             connection = await Connection.open(
-                port, self.session, self.timeout_ms, lambda event: self.on_event(event), CONNECT_PATIENCE_S
+                port, self.session, self.timeout_ms, lambda event: self.on_event(event), CONNECT_PATIENCE_S, self._host
             )
         except (OSError, TimeoutError):
             return None

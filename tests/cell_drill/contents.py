@@ -6,8 +6,7 @@ import asyncio
 from collections.abc import Iterable
 
 from tests.cell_drill.client import Client
-from tests.cell_drill.wire import DELETE, data_of, delete_body, names_of, path_body
-from tests.crash.raw_client import GET_CHILDREN, GET_DATA, NO_NODE
+from tests.support.codec import DELETE, GET_CHILDREN, GET_DATA, NO_NODE, data_of, delete_body, names_of, path_body
 
 AT_ONCE = 500
 

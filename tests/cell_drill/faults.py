@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 from tests.cell_drill.cell import DrillCell
-from tests.cell_drill.network import Cut
+from znoded.testing.network import Cut
 
 DOWN_S = (0.3, 2.0)
 PAUSED_S = 5.0

@@ -20,8 +20,7 @@ from tests.cell_drill.pipelines import Pipeline
 from tests.cell_drill.registers import INITIAL, Register, RegisterUser
 from tests.cell_drill.sequencers import Sequencer, SequentialFolder
 from tests.cell_drill.watchers import DataWatcher, FolderWatcher
-from tests.cell_drill.wire import PING, data_of, path_body
-from tests.crash.raw_client import CREATE, EPHEMERAL, EXISTS, NO_NODE, create_body
+from tests.support.codec import CREATE, EPHEMERAL, EXISTS, NO_NODE, PING, create_body, data_of, path_body
 
 ROOT = b"/drill"
 ALIVE = ROOT + b"/alive"

@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.cell_drill.cell import SUPER_CREDENTIAL, DrillCell, Member
 from tests.cell_drill.client import Client, authenticate
-from tests.cell_drill.wire import RECONFIG, reconfig_body
+from tests.support.codec import RECONFIG, reconfig_body
 
 PATIENCE_S = 30.0
 RETRY_S = 0.1

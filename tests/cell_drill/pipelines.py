@@ -8,8 +8,19 @@ from collections import deque
 
 from tests.cell_drill.client import Client
 from tests.cell_drill.gaps import Acknowledgements
-from tests.cell_drill.wire import Connection, data_of, names_of, path_body
-from tests.crash.raw_client import CREATE, GET_CHILDREN, GET_DATA, SET_DATA, Reply, create_body, set_data_body
+from tests.support.asyncio_client import Connection
+from tests.support.codec import (
+    CREATE,
+    GET_CHILDREN,
+    GET_DATA,
+    SET_DATA,
+    Reply,
+    create_body,
+    data_of,
+    names_of,
+    path_body,
+    set_data_body,
+)
 
 IN_FLIGHT = 16
 BEFORE_ANY = b"-1"

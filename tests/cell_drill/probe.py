@@ -7,8 +7,8 @@ import time
 from multiprocessing.connection import Connection
 from typing import NamedTuple, Self
 
-from tests.cell_drill.wire import path_body
-from tests.crash.raw_client import GET_DATA, RawClient
+from tests.support.codec import GET_DATA, path_body
+from tests.support.socket_client import RawClient
 
 INTERVAL_S = 0.005
 TIMEOUT_MS = 10_000

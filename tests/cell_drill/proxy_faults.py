@@ -8,7 +8,7 @@ import signal
 
 from tests.cell_drill.cell import DrillCell, Proxy
 from tests.cell_drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault
-from tests.cell_drill.network import Cut
+from znoded.testing.network import Cut
 
 SLOW_S = 3.0
 DELAYS_S = (0.05, 0.15, 0.5, 1.0)

@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 from tests.cell_drill.client import Client
 from tests.cell_drill.gaps import Acknowledgements
 from tests.cell_drill.linearizability import Operation, check_register
-from tests.cell_drill.wire import Stat, data_of, path_body, stat_of
-from tests.crash.raw_client import GET_DATA, SET_DATA, set_data_body
+from tests.support.codec import GET_DATA, SET_DATA, Stat, data_of, path_body, set_data_body, stat_of
 
 INITIAL = b"initial"
 WRITES_SHARE = 0.5

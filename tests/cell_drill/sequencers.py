@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from tests.cell_drill.client import Client
 from tests.cell_drill.gaps import Acknowledgements
 from tests.cell_drill.sequences import Named, check_names
-from tests.cell_drill.wire import DELETE, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, delete_body
-from tests.crash.raw_client import CREATE, create_body
+from tests.support.codec import CREATE, DELETE, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, create_body, delete_body
 
 DELETED_SHARE = 0.4
 

@@ -8,19 +8,21 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 
 from tests.cell_drill.client import Client
-from tests.cell_drill.wire import (
+from tests.jute.factory import string
+from tests.support.asyncio_client import Connection
+from tests.support.codec import (
     ADD_WATCH,
+    GET_DATA,
     NODE_CREATED,
     NODE_DATA_CHANGED,
     PERSISTENT_RECURSIVE,
     SET_WATCHES2,
-    Connection,
     Event,
+    Reply,
     data_of,
     path_body,
     set_watches_body,
 )
-from tests.crash.raw_client import GET_DATA, Reply, buffer
 
 SETTLE_S = 10.0
 POLL_S = 0.05
@@ -126,7 +128,7 @@ class FolderWatcher:
         self._counts.clear()
         self._counted.clear()
         self._folder = folder
-        reply = await self.client.insist(ADD_WATCH, buffer(folder) + PERSISTENT_RECURSIVE.to_bytes(4, "big"))
+        reply = await self.client.insist(ADD_WATCH, string(folder) + PERSISTENT_RECURSIVE.to_bytes(4, "big"))
         assert reply.error == 0, f"addWatch was answered with error {reply.error}"
 
     async def work(self, stopping: asyncio.Event) -> None:

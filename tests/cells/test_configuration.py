@@ -9,10 +9,11 @@ import pytest
 
 from tests.cli.running import Znoded
 from tests.pki import Pki
-from znoded.cells.routes import Routes, Target
 from znoded.config import ConfigError, parse
-from znoded.config.cell_tables import RouteConfig, attributes_of
+from znoded.config.cell_tables import RouteConfig
 from znoded.config.several_cells import cell_config
+from znoded.net.printed_names import attributes_of, readings
+from znoded.proxy.cells.routes import Routes, Target
 
 ROOT = Path(__file__).parents[2]
 CELLS = """
@@ -89,7 +90,9 @@ def test_the_first_route_that_matches_counts(port, server_name, subject, expecte
         RouteConfig(certificate="o = Example, OU={tenant}"),
         RouteConfig(port=3, certificate=r"CN=Doe\, J.", tenant="fixed"),
     ]
-    caller = SimpleNamespace(port=port, server_name=server_name, subject=attributes_of(subject))
+    caller = SimpleNamespace(
+        port=port, server_name=server_name, subject=attributes_of(readings(subject)[0]) if subject else []
+    )
     assert Routes(routes).target(caller) == expected
 
 
@@ -104,3 +107,11 @@ def test_the_examples_of_the_page_are_usable(tmp_path):
     tls = {"listen": ["tcp:2281"], "certificate": str(pki.issue("proxy").pem), "client_ca": str(pki.ca)}
     blocks = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/several-cells.md").read_text(), re.DOTALL)
     assert len(parse(tomllib.loads("".join(blocks)), {"client.tls": tls}).proxy.routes) == 4
+
+
+def test_a_route_names_attributes_as_openssl_prints_them():
+    (name,) = readings("1.2.840.113549.1.9.1=#16056140622e63,O=Müller")
+    caller = SimpleNamespace(port=1, server_name="", subject=attributes_of(name))
+    texts = "emailAddress=a@b.c", r"O=M\C3\BCller", "emailAddress=x@b.c", "O=#zz"
+    cells = [Routes([RouteConfig(certificate=text, cell="a")]).target(caller).cell for text in texts]
+    assert cells == ["a", "a", "", ""]

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.cells.placement import Placements, Unplaced
+from znoded.proxy.cells.placement import Placements, Unplaced
 from znoded.tree.moves.state import TenantState, Whereabouts
 
 
@@ -13,7 +13,7 @@ class FakeCell:
 
     def __init__(self, name, said):
         self.name, self.said = name, said
-        self.proxy = SimpleNamespace(tree=SimpleNamespace(tenants=SimpleNamespace(by_name={b"t": None})))
+        self.state = SimpleNamespace(tree=SimpleNamespace(tenants=SimpleNamespace(by_name={b"t": None})))
 
     def whereabouts(self, _tenant):
         state, generation = self.said.split()

@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.cells.tier import AUTH, Tier, dial, shake
 from tests.cli.running import Znoded, connected
-from tests.upgrade.test_from_previous_release import wait_until
+from tests.support.waiting import wait_until
 from znoded.client import ApiError
 from znoded.client.asyncio_io import asyncio_client
 

@@ -13,14 +13,16 @@ from tests.proxy.harness import Net, Site
 from tests.server.harness import Client, create, exists, get_data, ping, set_data
 from tests.server.tenants import POLICIES, identity
 from tests.tree import test_moves as moves
-from znoded.cells.router import Router
 from znoded.config.proxy_file import parse_proxy
+from znoded.daemon.cells import assemble_cells
+from znoded.daemon.front_end import Hosting
+from znoded.daemon.proxy import assemble_proxy
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
+from znoded.proxy.feed import wire
 from znoded.proxy.link import Route
-from znoded.proxy.proxy import Proxy
-from znoded.server.feed import wire
+from znoded.server.listeners import Listeners
 from znoded.tree.commands import encode_command
 from znoded.tree.moves.commands import ACTIVATE, RELEASE
 from znoded.tree.znode import data_of
@@ -48,7 +50,7 @@ class Server:
         self.tree = self.site.member.tree
 
     def apply(self, command):
-        self.site.member.propose(command)
+        self.site.member.backend.propose([command])
         self.site.net.settle()
         return (0,)
 
@@ -66,17 +68,24 @@ class Front:
         self.net = network
         config, own_keys, _ = parse_proxy(TABLE, {}, "a test")
         route = Route(network._connect)
-        self.router = Router(config, network.clock, lambda each: Proxy(each, network.clock, own_keys, route))
+        listeners = Listeners(network.clock)
+        self.router, proxies = assemble_cells(
+            config,
+            network.clock,
+            lambda: Hosting(listeners),
+            lambda each, hosting: assemble_proxy(each, network.clock, own_keys, route, hosting=hosting),
+        )
+        self.proxies = {name: proxy.front_end for name, proxy in proxies.items()}
         self.router.start()
-        for cell in self.router.cells.values():
-            cell.proxy.start()
+        for proxy in self.proxies.values():
+            proxy.start()
         network.wait(0.2)
 
     def pipe(self, name):
-        return self.net.pipe_of(SimpleNamespace(member=self.router.cells[name].proxy))
+        return self.net.pipe_of(SimpleNamespace(member=self.proxies[name]))
 
     def connect(self, port, **request):
-        client = Client(Site(self.net, self.router.default.proxy), "127.0.0.1")
+        client = Client(Site(self.net, self.proxies[self.router.default.name]), "127.0.0.1")
         client.transport.getHost = lambda: SimpleNamespace(port=port)
         client.shake(**{"timeout_ms": 30_000, **request})
         self.net.settle()
@@ -173,7 +182,7 @@ def test_each_cell_has_its_own_superuser_and_required_login(network):
 def test_equal_session_ids_of_two_cells_are_two_sessions(network, cells, monkeypatch):
     front = Front(network)
     for cell in cells:
-        monkeypatch.setattr(cell.site.member, "next_session_id", lambda: 1 << 56 | (1 << 56) - 2)
+        monkeypatch.setattr(cell.site.member.state, "next_session_id", lambda: 1 << 56 | (1 << 56) - 2)
     in_a, in_b = front.client(DEFAULT), front.client(TO_B)
     assert in_a.session_id == in_b.session_id
     assert front.connect(TO_B, session_id=in_a.session_id, password=in_a.password).established() == 0
@@ -184,13 +193,13 @@ def test_equal_session_ids_of_two_cells_are_two_sessions(network, cells, monkeyp
 def test_a_failed_copy_ends_only_its_own_cell(network, cells, failing, port):
     front = Front(network)
     staying, leaving = front.client(port), front.client(DEFAULT + TO_B - port)
-    proxy = front.router.cells[failing].proxy
+    proxy = front.proxies[failing]
     unknown = encode_command(0, 0, 0, 0, -999, b"", b"")
     (frame,) = wire.command_frames(len(proxy.sessions) + 2, [unknown])
     front.pipe(failing).proxy_end.dataReceived(frame)
     network.wait(2)
     assert leaving.is_closed
-    assert "restart the proxy to serve this cell again" in proxy.fault
+    assert "restart the proxy to serve this cell again" in front.router.cells[failing].health.fault
     assert front.ask(staying, set_data(1, b"/")) == front.ask(front.client(port), set_data(1, b"/")) == [(1, 0)]
 
 

@@ -8,7 +8,6 @@ import os
 import shutil
 import socket
 import threading
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -17,11 +16,13 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
+from tests.cell_processes import CellProcesses
 from tests.docs.test_backup_pages import connected, token
 from tests.server_process import ServerProcess
-from znoded.admin.archive import DOWNLOADS_LIMIT
+from tests.support.waiting import wait_for_text, wait_until
+from znoded.backup.routes import DOWNLOADS_LIMIT
 from znoded.command import main
-from znoded.server.offline_tree import read_stopped
+from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.files import Files
@@ -86,10 +87,7 @@ def test_readers_that_stall_are_limited_and_block_nobody(server: ServerProcess, 
         assert back_up(server, tmp_path / "file", "--data-dir", str(server.data_dir)) == 1
         with connected(server.address) as client:
             client.create("/meanwhile")
-    deadline_s = time.monotonic() + 30
-    while back_up(server, tmp_path / "file", "--data-dir", str(server.data_dir)):
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
+    wait_until(lambda: back_up(server, tmp_path / "file", "--data-dir", str(server.data_dir)) == 0)
 
 
 def test_a_download_that_breaks_off_leaves_no_file(archive: Path, tmp_path: Path, capsys: Captured) -> None:
@@ -153,6 +151,31 @@ def test_no_member_starts_on_a_killed_restore_and_it_can_be_repeated(archive: Pa
         DataDirectory(str(tmp_path / "killed"), 1)
     assert restore(archive, tmp_path / "killed") == 0
     assert b"/large-0" in read_stopped(str(tmp_path / "killed")).nodes
+
+
+@pytest.mark.slow
+def test_a_rehearsed_restore_on_a_new_machine_does_not_replace_the_real_data(tmp_path: Path) -> None:
+    cell = CellProcesses(tmp_path, lambda _number: "", size=2)
+    for name in ("real", "rehearsal"):
+        (tmp_path / name).mkdir()
+    real, rehearsal = ServerProcess(tmp_path / "real"), ServerProcess(tmp_path / "rehearsal")
+    with real, connected(real.address) as client:
+        assert restore(post_backup(real), rehearsal.data_dir) == 0
+        client.create("/after-the-backup")
+    with rehearsal:  # its zxids jump far above the real ones
+        real.data_dir.rename(cell[0].data_dir)
+    rehearsal.data_dir.rename(cell[1].data_dir)
+    with ExitStack() as running:
+        running.callback(cell.stop)
+        for member in cell:
+            member.launch()
+        for member in cell:
+            wait_for_text(member.log_path, "so the newest is not known")
+        cell[1].stop()
+        shutil.rmtree(cell[1].data_dir)
+        cell.start()
+        with connected(cell[1].address) as client:
+            assert client.exists("/after-the-backup")
 
 
 def post_backup(server: ServerProcess) -> Path:

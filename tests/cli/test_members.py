@@ -74,6 +74,11 @@ def test_all_is_well(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
     )
 
 
+def test_incarnations_are_shown_on_request(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
+    ask({"member": 1, "leader": 1, "term": 7, "members": [{**MEMBER, "incarnation": "ab12"}, LAGS]}, "--incarnations")
+    assert capsys.readouterr().out.endswith("\nmember 1: incarnation ab12\nmember 12: incarnation not recorded\n")
+
+
 def test_what_is_missing_is_said_and_is_a_failure(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
     assert ask({"member": 1, "leader": 1, "term": 7, "members": [MEMBER, LAGS]}) == 1
     assert capsys.readouterr().out.splitlines()[-1] == (

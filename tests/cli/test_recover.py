@@ -8,7 +8,6 @@ import re
 import signal
 import socket
 import threading
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,14 +18,15 @@ from kazoo.client import KazooClient
 
 from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_for_text, wait_for_value
 from tests.tree.test_checkpoint_tables import Checkpoint
 from tests.tree.world import World
 from znoded.cli.liveness import look_for
 from znoded.command import main
-from znoded.server.offline_tree import OfflineTree
+from znoded.member.offline_tree import OfflineTree
 from znoded.tree.options import TreeOptions
 from znoded.tree.tree import Tree
-from znoded.zab_raft.replica.server_lines import Member
+from znoded.zab_raft.membership.server_lines import Member
 
 TOML = """
 [auth]
@@ -57,23 +57,14 @@ def client_of(member: ServerProcess, **options: object) -> Iterator[KazooClient]
     client.close()
 
 
-def wait_for(member: ServerProcess, line: str) -> None:
-    deadline_s = time.monotonic() + PATIENCE_S
-    while line not in member.log_path.read_text():
-        assert time.monotonic() < deadline_s, f"there is no {line!r} in the log:\n{member.log_path.read_text()}"
-        time.sleep(0.05)
-
-
 def wait_until_all_vote(member: ServerProcess) -> None:
     """Each member votes only once it has caught up."""
-    deadline_s = time.monotonic() + PATIENCE_S
-    while True:
+
+    def members() -> list[dict]:
         with urllib.request.urlopen(f"http://127.0.0.1:{member.admin_port}/members") as answer:
-            members = json.load(answer)["members"]
-        if all(each["phase"] == "voter" and not each["blocks"] for each in members):
-            return
-        assert time.monotonic() < deadline_s, members
-        time.sleep(0.05)
+            return json.load(answer)["members"]
+
+    wait_for_value(members, lambda members: all(each["phase"] == "voter" and not each["blocks"] for each in members))
 
 
 def ended(member: ServerProcess) -> int:
@@ -99,7 +90,7 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
 
         assert main(["recover", path]) == 0
         shown = capsys.readouterr().out
-        assert f"{path}: member 3, raft id 3, of cell " in shown
+        assert f"{path}: member 3, raft id 3, of cluster " in shown
         assert re.search(r"^last entry     index \d+ of term \d+$", shown, re.MULTILINE)
         assert re.search(r"^last command   \d{4}-.* 0 h 0 min \d+ s ago$", shown, re.MULTILINE)
         assert "1 sessions" in shown
@@ -122,7 +113,7 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
         assert main(["recover", path, "--give-up", "2,1"]) == 0
         assert "Member 3 is now the only voter of a new cluster" in capsys.readouterr().out
         third.start()
-        wait_for(third, "was created by quorum-loss recovery on")
+        wait_for_text(third.log_path, "was created by quorum-loss recovery on")
         assert cell.leader() is third
         assert client.retry(client.get, "/kept")[0] == b"data"
         assert client.exists("/owned").ephemeralOwner == before.ephemeralOwner == client.client_id[0]
@@ -136,9 +127,9 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
         for member in (first, second):
             member.launch()
         for member in (first, second):
-            wait_for(member, "made member 3 a new cluster. Empty the data directory of this member")
+            wait_for_text(member.log_path, "made member 3 a new cluster. Empty the data directory of this member")
             assert member.end(signal.SIGCONT) == 1  # a signal that does nothing: it ends by itself
-        wait_for(third, "refused: the peer reports: member 3 belongs to cluster")
+        wait_for_text(third.log_path, "refused: the peer reports: member 3 belongs to cluster")
 
         with client_of(third, auth_data=[("digest", "super:test")]) as operator:
             for member, number in ((first, 1), (second, 2)):

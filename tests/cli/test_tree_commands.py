@@ -9,12 +9,12 @@ from kazoo.protocol.states import KeeperState
 
 from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN, TreeCommands
-from tests.interop.certificates import make_certificates
 from tests.server_process import ServerProcess, free_port
-from tests.workers.processes import wait_until
+from tests.support.waiting import wait_until
 from znoded import __version__
 from znoded.cli.dump_format import BadDump, parse_dump
 from znoded.cli.zk_client import Connection
+from znoded.testing.certificates import make_certificates
 
 
 @pytest.fixture(scope="module")
@@ -126,8 +126,8 @@ def test_a_server_that_is_down():
 
 
 @pytest.mark.slow
-def test_watch_goes_on_after_a_restart(znoded_server):
-    server = znoded_server()
+def test_watch_goes_on_after_a_restart(start_server):
+    server = start_server()
     znoded = Znoded(server.address)
     znoded.ok("create", "/w", "old")
     with znoded.process("watch", "/w", "--count", 1) as process:
@@ -140,9 +140,9 @@ def test_watch_goes_on_after_a_restart(znoded_server):
 
 
 @pytest.mark.slow
-def test_mutual_tls(znoded_server, tmp_path):
+def test_mutual_tls(start_server, tmp_path):
     files, port = make_certificates(tmp_path), free_port()
-    znoded_server(
+    start_server(
         f'[client.tls]\nlisten = ["tcp:{port}:interface=127.0.0.1"]\ncertificate = "{files.server_certificate}"\n'
         f'private_key = "{files.server_key}"\nclient_ca = "{files.ca_certificate}"\n'
     )

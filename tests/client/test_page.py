@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 import subprocess
@@ -26,7 +25,7 @@ def shape(content: Any) -> Any:
 
 
 def test_every_block_is_of_a_kind_that_runs() -> None:
-    assert {kind for kind, _ in BLOCKS} == {"sh", "json", "toml", "python", "nginx"}  # the last in tests/interop
+    assert {kind for kind, _ in BLOCKS} == {"sh", "json", "toml", "nginx"}  # the last in tests/interop
 
 
 def test_the_shell_examples_answer_as_they_say(address: tuple[str, int], tmp_path: Path) -> None:
@@ -46,13 +45,6 @@ def test_the_shell_examples_answer_as_they_say(address: tuple[str, int], tmp_pat
         elif kind == "json":
             last = [line for line in output.splitlines() if line.strip()][-1]
             assert shape(json.loads(last)) == shape(json.loads(text))
-
-
-def test_the_python_example_runs(address: tuple[str, int]) -> None:
-    (text,) = [text for kind, text in BLOCKS if kind == "python"]
-    names: dict[str, Any] = {}
-    exec(text, names)
-    asyncio.run(asyncio.wait_for(names["main"]([address]), 30))
 
 
 def test_every_error_is_on_the_page() -> None:

@@ -15,10 +15,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.conftest import PEM
-from tests.interop.certificates import make_certificates
 from znoded import config as configuration
 from znoded.config import Config, ConfigError, Limits, load_toml, parse
+from znoded.config.fields import name_in_files
 from znoded.config.values import Problem, read_secret
+from znoded.testing.certificates import make_certificates
 
 ROOT = Path(__file__).parents[2]
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
@@ -69,7 +70,7 @@ def test_the_documentation_has_every_key_with_its_default_and_range() -> None:
     text = (ROOT / "docs/configuration.md").read_text() + (ROOT / "docs/limits.md").read_text()
     cells = [[cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| `")]
     documented = {key.strip("`"): (default.strip("`"), numbers) for _, key, default, numbers, *_ in cells}
-    keys = {f"{section.name}.": section.default_factory for section in dataclasses.fields(Config)}
+    keys = {f"{name_in_files(section)}.": section.default_factory for section in dataclasses.fields(Config)}
     keys = {name: section for name, section in keys.items() if dataclasses.is_dataclass(section)} | {"": Config}
     for prefix, section in keys.items():
         for key in dataclasses.fields(section):
@@ -306,7 +307,7 @@ def test_a_command_of_a_cell_fits_into_a_frame_between_members() -> None:
     limits = {"frame_bytes": 14 << 20}
     assert parse({"limits": limits}).limits.frame_bytes == 14 << 20
     found = problems({**members(3), "limits": limits})
-    most = "at most 14680064 bytes in a cell, limits.identity_bytes_per_connection included"
+    most = "at most 14680064 bytes in a cluster, limits.identity_bytes_per_connection included"
     assert found == {"limits.frame_bytes": f"14680064 bytes is invalid: it must be {most}"}
 
 

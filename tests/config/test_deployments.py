@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from tests.config.deployments import DEPLOYMENTS, lay_out, servers
-from tests.interop.certificates import make_certificates
 from znoded.command import main
 from znoded.config import ConfigError, data_warnings, load_toml, load_zoo_cfg, parse
 from znoded.config.checks import listeners
 from znoded.migrate.first_start import needs_import
+from znoded.testing.certificates import make_certificates
 from znoded.zab_raft.storage.directory import DataDirectory
 
 ADMIN = "tcp:8080:interface=127.0.0.1"

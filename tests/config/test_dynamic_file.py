@@ -72,3 +72,9 @@ def test_a_file_is_rewritten_as_it_was_saved(zoo_cfg, tmp_path, encoding, end):
     DynamicFile(str(zoo_cfg), None).write(NEW, 7, drop_client_port=False)
     assert zoo_cfg.read_text(encoding).startswith("# \u2603\n")
     assert members(zoo_cfg) == [1, 2, 3]
+
+
+def test_a_file_that_has_grown_huge_since_the_start_is_refused_by_name(zoo_cfg):
+    append(zoo_cfg, "#" * (2 << 20))
+    with pytest.raises(OSError, match=r"larger than .*zoo\.cfg"):
+        DynamicFile(str(zoo_cfg), None).server_lines()

@@ -8,7 +8,7 @@ import pytest
 
 from tests.config.test_config import problems
 from znoded.config import ConfigError, load_toml, load_zoo_cfg
-from znoded.zab_raft.replica.server_lines import BadServers, parse_joining
+from znoded.zab_raft.membership.server_lines import BadServers, parse_joining
 
 
 @pytest.mark.parametrize("host", ["a..b", "-a", "a-", ".a", "a" * 64, "a." * 128 + "a"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from znoded.config import ConfigError, parse
+from znoded.config import ConfigError, load_zoo_cfg, parse
 from znoded.config.old_ensemble import OldServer, Store, read_ensemble
 
 SERVERS = "server.11=zk1:2888:3888\nserver.12=[::1]:2889:3889:observer;2182\n"
@@ -27,7 +27,7 @@ def test_ports_outside_the_lines_count_for_every_server(tmp_path):
         OldServer(11, "zk1:2888", False, ("zk1:2181", "zk1:2281")),
         OldServer(12, "[::1]:2889", True, ("[::1]:2182", "[::1]:2281")),
     )
-    assert (ensemble.session_timeouts_ms, ensemble.tls, ensemble.login) == ((1_000, 10_000), None, None)
+    assert (ensemble.tick_ms, ensemble.tls, ensemble.login) == (500, None, None)
 
 
 def test_what_a_member_would_refuse_in_its_own_file_is_no_problem(tmp_path):
@@ -37,6 +37,38 @@ def test_what_a_member_would_refuse_in_its_own_file_is_no_problem(tmp_path):
     path = written(tmp_path, text)
     assert parse({"migrate": {"zoo_cfg": path}}).migrate.zoo_cfg == path
     assert (len(read_ensemble(path).servers), read_ensemble(path).max_buffer_bytes) == (2, 4 << 20)
+
+
+@pytest.mark.parametrize(
+    ("text", "script", "max_buffer_bytes"),
+    [
+        ("jute.maxbuffer=4194304", "", 0xFFFFF),
+        ("zookeeper.jute.maxbuffer=4194304", "", 0xFFFFF),
+        ("", "JVMFLAGS=-Dzookeeper.jute.maxbuffer=4194304", 0xFFFFF),
+        ("", "CLIENT_JVMFLAGS=-Djute.maxbuffer=4194304", 0xFFFFF),
+        ("jute.maxbuffer=4194304", "JVMFLAGS=-Djute.maxbuffer=2097152", 2 << 20),
+    ],
+)
+def test_the_largest_request_is_the_one_that_zookeeper_takes(tmp_path, text, script, max_buffer_bytes):
+    (tmp_path / "java.env").write_text(script)
+    assert read_ensemble(written(tmp_path, SERVERS + text)).max_buffer_bytes == max_buffer_bytes
+
+
+@pytest.mark.parametrize("text", ["zookeeper.enforce.auth.enabled=true", "enforce.auth.enabled=yes"])
+def test_a_login_that_zookeeper_never_asked_for_is_left_out_only_on_request(tmp_path, text):
+    path = written(tmp_path, f"dataDir={tmp_path}\nenforce.auth.schemes=digest\n{text}")
+    assert load_zoo_cfg(path)[0].auth.require == ("digest",)
+    config, notes = load_zoo_cfg(path, as_zookeeper=True)
+    assert (config.auth.require, "has no effect, as in ZooKeeper" in str(notes)) == ((), True)
+
+
+def test_a_new_member_that_would_let_clients_past_zookeepers_login_is_refused(tmp_path):
+    path = written(tmp_path, SERVERS + "sessionRequireClientSASLAuth=true")
+    table = {"migrate": {"zoo_cfg": path}, "data_dir": str(tmp_path)}
+    assert 'Set auth.require = ["sasl"]' in problem_of(path, data_dir=str(tmp_path))
+    assert parse(table | {"auth": {"require": ["sasl"], "sasl_users": {"app": "secret"}}}).auth.require
+    (tmp_path / "meta").touch()
+    assert not parse(table).auth.require  # a member that ran before starts again, and `verify` fails
 
 
 def test_stores_and_the_learners_login_are_found_beside_the_file_and_not_shown(tmp_path):

@@ -1,12 +1,12 @@
 """Forms of zoo.cfg from public guides and images, which ZooKeeper starts with."""
 
 import socket
-import time
 
 import pytest
 
 from tests.config.deployments import lay_out, servers
-from tests.server_process import POLL_INTERVAL_S, START_TIMEOUT_S, ServerProcess
+from tests.server_process import ServerProcess
+from tests.support.waiting import wait_until
 from znoded.config import ConfigError, load_zoo_cfg
 
 
@@ -53,10 +53,7 @@ def test_a_member_serves_although_its_optional_admin_port_is_taken(tmp_path):
     with socket.create_server(("127.0.0.1", server.admin_port)):
         server.launch()
         try:
-            deadline_s = time.monotonic() + START_TIMEOUT_S
-            while server.mode() != "standalone":
-                assert time.monotonic() < deadline_s, server.log_path.read_text()
-                time.sleep(POLL_INTERVAL_S)
+            wait_until(lambda: server.mode() == "standalone", server.log_path.read_text)
         finally:
             server.kill()
     assert "running without the admin listener" in server.log_path.read_text()

@@ -16,10 +16,11 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
 from tests.config.deployments import DIGEST_JAAS, lay_out
-from tests.recipes.waiting import eventually
-from tests.server_process import START_TIMEOUT_S, TWISTD, free_port
+from tests.server_process import TWISTD, free_port
+from tests.support.waiting import wait_until
 from znoded.net.reloaded import CHECK_INTERVAL_S
 from znoded.service import Options
+from znoded.testing.process import START_TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -88,7 +89,7 @@ def test_a_changed_jaas_file_is_read_again(tmp_path: Path) -> None:
     users = options.config.auth.sasl_users
     assert dict(users) == {"app": "secret", "ops": "other"}
     Path(path).with_name("jaas.conf").write_text(DIGEST_JAAS.replace("user_app", "user_new"))
-    eventually(lambda: dict(users) == {"new": "secret", "ops": "other"})
+    wait_until(lambda: dict(users) == {"new": "secret", "ops": "other"})
     Path(path).with_name("jaas.conf").write_text("Server {")
     time.sleep(CHECK_INTERVAL_S)
     assert users["new"] == "secret"

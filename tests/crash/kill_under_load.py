@@ -15,19 +15,10 @@ import tempfile
 import threading
 from pathlib import Path
 
-from tests.crash.raw_client import (
-    CREATE,
-    EPHEMERAL,
-    MULTI,
-    PATIENCE_S,
-    SET_DATA,
-    RawClient,
-    Session,
-    create_body,
-    multi_body,
-    set_data_body,
-)
 from tests.server_process import ServerProcess
+from tests.support.codec import CREATE, EPHEMERAL, MULTI, SET_DATA, Session, create_body, multi_body, set_data_body
+from tests.support.socket_client import RawClient
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 TOML = "tick_ms = 500\n[log]\nsegment_bytes = 1048576\ncheckpoint_interval_ms = 200\n"
 WRITERS = 6
@@ -41,7 +32,7 @@ class Writer:
     """Writes through one session: nodes, pairs of nodes in one multi, and a counter, below a folder for each round."""
 
     def __init__(self, number: int) -> None:
-        self.session = Session(0, bytes(16), 0)
+        self.session = Session()
         self.ephemeral = b"/ephemeral-%d" % number
         self.counter = b"/counter-%d" % number
         self.sent = 0
@@ -133,7 +124,7 @@ def kill_once(server: ServerProcess, writers: list[Writer], folder: bytes, ackno
     for thread in threads:
         thread.start()
     for _ in range(acknowledged_least):
-        assert acknowledged.acquire(timeout=PATIENCE_S), "the writers got no reply"
+        assert acknowledged.acquire(timeout=WAIT_TIMEOUT_S), "the writers got no reply"
     server.kill()
     for thread in threads:
         thread.join()

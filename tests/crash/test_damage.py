@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.zab_raft.damage import flip_text
 from tests.zab_raft.members import JournalMember, commands_in, commands_in_log
 from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged
 from znoded.zab_raft.storage.segment import SegmentReader
@@ -109,9 +110,7 @@ def test_what_a_restart_repeated_is_refused_when_damaged_even_at_its_end(data_di
 def test_command_that_flipped_in_the_checkpoint_is_refused_and_named(data_dir: Path) -> None:
     assert commands_in(data_dir) == COMMANDS  # and stops with a checkpoint
     path = data_dir / "state" / "data.mdb"
-    content = bytearray(path.read_bytes())
-    content[content.rindex(COMMANDS[-1])] ^= 4
-    path.write_bytes(content)
+    flip_text(path, COMMANDS[-1])
     for _ in range(2):
         with pytest.raises(CheckpointDamaged, match=rf"{path} is damaged, table .* restore the data directory"):
             JournalMember(data_dir).start()

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests import server_process
-from tests.crash.raw_client import CREATE, RawClient, create_body
 from tests.server_process import ServerProcess
+from tests.support.codec import CREATE, create_body
+from tests.support.socket_client import RawClient
 
 FAILING_DISK = """
 import errno, os, sys

@@ -6,8 +6,10 @@ import time
 from pathlib import Path
 
 from tests.crash.full_disk import take_all_room
-from tests.crash.raw_client import CREATE, PATIENCE_S, RawClient, create_body
 from tests.server_process import ServerProcess
+from tests.support.codec import CREATE, create_body
+from tests.support.socket_client import RawClient
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 TOML = "[log]\nsegment_bytes = 262144\n"
 
@@ -29,7 +31,7 @@ def test_full_disk_refuses_writes_and_keeps_serving_reads(disk: Path) -> None:
         assert client.data(b"/0") == bytes(5000)
         assert len(client.children(b"/")) == made + 2
         (disk / "ballast").unlink()
-        deadline_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + WAIT_TIMEOUT_S
         while create(client, made):
             assert time.monotonic() < deadline_s, "the server does not recover"
         server.kill()
@@ -53,6 +55,6 @@ def test_a_restart_on_a_full_disk_serves_reads_to_the_sessions_there_are(disk: P
         assert len(client.children(b"/")) == made + 1
         assert create(client, made)
         (disk / "ballast").unlink()
-        deadline_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + WAIT_TIMEOUT_S
         while create(client, made):
             assert time.monotonic() < deadline_s, "the server does not recover"

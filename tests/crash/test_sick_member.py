@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import signal
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests import server_process
 from tests.cell_processes import CellProcesses
-from tests.crash.raw_client import RawClient, create_body
+from tests.support.codec import create_body
+from tests.support.socket_client import RawClient
+from tests.support.waiting import wait_until
 from tests.zab_raft.damage import flip_text
 from znoded.jute.ops import Op
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
@@ -32,13 +32,6 @@ def write_or_hang(*arguments):
     write_synced(*arguments)
 Files.write_synced = write_or_hang
 """
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
 
 
 def test_follower_whose_disk_hangs_disconnects_its_clients_until_it_is_well(
@@ -73,7 +66,7 @@ def test_sigterm_ends_a_server_whose_disk_hangs(tmp_path: Path, monkeypatch: pyt
         client = RawClient(server.port, 40_000)
         server.data_dir.with_name("hang").touch()
         client.send(Op.CREATE, create_body(b"/never", VALUE))
-        wait_for(lambda: "The disk hangs" in server.log_path.read_text())
+        wait_until(lambda: "The disk hangs" in server.log_path.read_text())
     finally:
         status = server.stop()
     assert status == 1
@@ -92,7 +85,7 @@ def test_member_with_a_flipped_bit_is_repaired_by_its_next_start(tmp_path: Path)
         assert REPAIRED_AT_NEXT_START in follower.log_path.read_text()
         follower.start()
         assert RawClient(follower.port, 40_000).data(b"/cold") == VALUE
-        wait_for(lambda: not (follower.data_dir / "repair").exists())
+        wait_until(lambda: not (follower.data_dir / "repair").exists())
         leader.stop()
-        wait_for(follower.serves)
+        wait_until(follower.serves)
         RawClient(follower.port, 40_000).create(b"/with-its-vote")

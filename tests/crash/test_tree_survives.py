@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.raw_client import CREATE, EPHEMERAL, MULTI, SET_DATA, create_body, multi_body, set_data_body
 from tests.crash.recording import Disk, RecordingFiles
 from tests.crash.test_every_cut import note_commits
+from tests.support.codec import CREATE, EPHEMERAL, MULTI, SET_DATA, create_body, multi_body, set_data_body
 from tests.tree.test_checkpoint_tables import state
 from tests.zab_raft.journal import StandaloneMachine
 from tests.zab_raft.members import standalone_replica

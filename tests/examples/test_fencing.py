@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.server_process import ROOT, ServerProcess
+from tests.server_process import ROOT
+from znoded.testing import Server
 
 WORKER = ROOT / "examples" / "fencing" / "worker.py"
 PATIENCE_S = 30
@@ -22,8 +23,8 @@ PATIENCE_S = 30
 class Worker:
     """The example's program, and what it says."""
 
-    def __init__(self, name: str, server: ServerProcess, database: Path) -> None:
-        command = [sys.executable, str(WORKER), name, "--coordinator", server.address]
+    def __init__(self, name: str, server: Server, database: Path) -> None:
+        command = [sys.executable, str(WORKER), name, "--coordinator", server.hosts]
         command += ["--database", str(database), "--session-timeout", "0.5"]
         self.process = subprocess.Popen(
             command, cwd=ROOT, env={"PYTHONPATH": str(ROOT)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -44,12 +45,11 @@ class Worker:
 
 
 @pytest.fixture
-def worker(znoded_server: Callable[..., ServerProcess], tmp_path: Path) -> Iterator[Callable[[str], Worker]]:
-    server = znoded_server("tick_ms = 100\n")
+def worker(znoded_server: Server, tmp_path: Path) -> Iterator[Callable[[str], Worker]]:
     with ExitStack() as workers:
 
         def start(name: str) -> Worker:
-            worker = Worker(name, server, tmp_path / "accounts")
+            worker = Worker(name, znoded_server, tmp_path / "accounts")
             workers.callback(worker.end)
             return worker
 
@@ -62,6 +62,7 @@ def token_in(words: str) -> int:
     return int(found[1])
 
 
+@pytest.mark.znoded(config="tick_ms = 100")
 def test_the_write_of_a_worker_that_was_paused_is_rejected(worker: Callable[[str], Worker], tmp_path: Path) -> None:
     first = worker("first")
     old = token_in(first.says())

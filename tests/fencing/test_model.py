@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import nullcontext
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from tests.fencing.model import Model
 from tests.fencing.resources import GuardedNumber, Violation
 from tests.fencing.seeds import run_seeds
+from tests.support.seeds import first_fresh_seed
 from znoded.fencing import InProcessGuard
 from znoded.recipes.tenure import Tenure
 
@@ -24,7 +24,7 @@ def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -
 
 
 def test_fresh_seeds() -> None:
-    run_seeds(time.time_ns() // 1_000_000, 3)
+    run_seeds(first_fresh_seed(), 3)
 
 
 def test_the_same_seed_is_the_same_run() -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from znoded.daemon.front_end import FrontEnd
 from znoded.jute.stat import STAT
 from znoded.server.connection import OUTPUT_SLICE_BYTES, ClientConnection
-from znoded.server.member import Member
 from znoded.tree.paths import check_path, names_bytes, parent_of
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of, owner_of
@@ -36,9 +36,9 @@ def check_tree(tree: Tree) -> None:
     assert tree.events == []
 
 
-def check_memory(member: Member, connection: ClientConnection) -> None:
+def check_memory(member: FrontEnd, connection: ClientConnection) -> None:
     """A connection holds no more than its limits, and the one request that met them."""
-    limits = member.limits
+    limits = member.state.limits
     request_bytes = limits.frame_bytes + SEGMENT_BYTES
     assert len(connection.kept or b"") <= request_bytes
     assert len(connection.pending or ()) <= limits.outstanding_per_connection

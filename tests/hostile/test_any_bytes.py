@@ -17,7 +17,7 @@ from tests.jute.factory import acl, i4, request, string, vector
 from tests.server.harness import Client, House, set_data
 from znoded.jute.ops import Op
 from znoded.server import pipeline
-from znoded.server.turns import TURN_S
+from znoded.server.fair_scheduler import TURN_S
 
 HONEST_ACL = vector(acl(31, b"auth", b""))
 CLIENTS = 4

@@ -26,7 +26,7 @@ def test_a_refused_set_watches_closes_the_connection(limit, value):
     client = house.client()
     client.send(set_watches(*(b"/%099d" % number for number in range(15))))
     assert client.is_closed
-    assert house.member.limit_hits == {limit: 1}
+    assert house.member.limiter.hits == {limit: 1}
 
 
 def test_a_client_at_its_watch_limit_can_set_the_same_watches_again():
@@ -54,8 +54,8 @@ def test_the_limits_for_all_stop_the_flooder_only(limit, value):
     light.send(create(1, b"/l"), set_data(2, b"/l"), ping())
     assert not flooder.connection.is_reading
     assert light.connection.is_reading
-    house.member.report_limits()
-    assert house.member.limit_hits == {limit: 1}
+    house.member.limiter.report()
+    assert house.member.limiter.hits == {limit: 1}
     house.replica.commit()
     assert light.replies() == [(1, 0), (2, 0), (-2, 0)]
 
@@ -87,7 +87,7 @@ def test_a_client_that_reads_too_slowly_is_still_cut_off():
     listener.transport.unblock()
     listener.transport.block()
     burst(house, writer, b"a", BURST_FACTOR * 40)
-    assert house.member.limit_hits == {"queued_bytes_per_connection": 1}
+    assert house.member.limiter.hits == {"queued_bytes_per_connection": 1}
 
 
 def test_refusals_inside_a_multi_are_counted_and_logged_a_few_times():
@@ -98,8 +98,8 @@ def test_refusals_inside_a_multi_are_counted_and_logged_a_few_times():
         for _ in range(20):
             client.send(request(1, Op.MULTI, multi(operation)))
             house.replica.commit()
-            house.member.report_limits()
-    assert house.member.limit_hits == {"children_bytes": 20}
+            house.member.limiter.report()
+    assert house.member.limiter.hits == {"children_bytes": 20}
     assert sum("limits.children_bytes" in formatEvent(event) for event in events) == LINES_PER_SUBJECT
 
 

@@ -9,8 +9,9 @@ from tests.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, frame, i4, i8, multi, request, string, strings, vector
 from tests.server.harness import Client, House, create, exists, get_data, ping, set_data
 from znoded.jute.ops import Op
-from znoded.net.rate_limited_log import LINES_IN_ALL, LINES_PER_ADDRESS, PERIOD_MS, Complaints
+from znoded.net.rate_limited_log import LINES_IN_ALL, LINES_PER_ADDRESS, PERIOD_S, ClientLog
 from znoded.server import delivery
+from znoded.server.metrics import TreeMetrics
 from znoded.tree.acl import allowed
 
 QUOTA_EXCEEDED = -125
@@ -178,7 +179,7 @@ def test_a_closed_connection_still_gets_what_it_is_owed() -> None:
 def test_a_closed_connection_that_does_not_read_is_cut_off_in_time() -> None:
     house = House(**{"limits.handshake_timeout_ms": 100})
     client = house.client()
-    now_ms = house.member.monotonic_ms()
+    now_ms = house.member.state.monotonic_ms()
     client.send(request(1, 999))
     assert client.is_closed
     assert not client.transport.aborted
@@ -362,7 +363,7 @@ class Lines:
 
     def __init__(self) -> None:
         self.now_ms = 0
-        self.complaints = Complaints(lambda: self.now_ms)
+        self.complaints = ClientLog(lambda: self.now_ms)
         self.lines: list[LogEvent] = []
 
     def add(self, host: str) -> int:
@@ -395,17 +396,16 @@ def test_what_was_left_out_is_told_when_the_minute_is_over() -> None:
     lines = Lines()
     for _ in range(100):
         lines.add("192.0.2.1")
-    lines.now_ms = PERIOD_MS
+    lines.now_ms = int(PERIOD_S * 1000)
     assert lines.add("192.0.2.1") == 2
     assert lines.lines[-2]["count"] == 100 - LINES_PER_ADDRESS
 
 
-def test_a_count_that_takes_long_is_not_made_for_everyone_who_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_count_that_takes_long_is_not_made_for_everyone_who_asks() -> None:
     house = House()
-    figures = house.member.figures
     clock = iter([1_000, 1_020, 2_000, 2_999, 3_000, 3_000, 3_001, 3_001])
-    monkeypatch.setattr(house.member, "monotonic_ms", lambda: next(clock))
-    before = figures.data_bytes
+    metrics = TreeMetrics(house.member.tree, clock.__next__)
+    before = metrics.data_bytes
     house.member.tree.nodes[b"/x"] = bytes(172)
-    assert [figures.data_bytes for _ in range(2)] == [before] * 2
-    assert [figures.data_bytes for _ in range(2)] == [before + 102] * 2
+    assert [metrics.data_bytes for _ in range(2)] == [before] * 2
+    assert [metrics.data_bytes for _ in range(2)] == [before + 102] * 2

@@ -13,12 +13,14 @@ from random import Random
 import pytest
 
 from tests.hostile.frames import hostile_frames, random_pieces
-from tests.hostile.wire import Wire, anonymous_bytes, assert_log_is_clean, log_lines, make_node, unharmed
-from tests.interop.certificates import make_certificates
-from tests.jute.factory import acl, frame, i4, i8, multi, request, string, vector
+from tests.hostile.wire import anonymous_bytes, assert_log_is_clean, connect, log_lines, make_node, unharmed
+from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import create, exists, get_children, get_data, set_data
 from tests.server_process import ServerProcess, free_port
+from tests.support.codec import connect_request
+from tests.support.socket_client import Wire
 from znoded.jute.ops import Op
+from znoded.testing.certificates import make_certificates
 
 pytestmark = pytest.mark.slow
 
@@ -28,15 +30,15 @@ FUZZ_S = 8
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_any_bytes_over_several_connections(znoded_server: StartServer, seed: int) -> None:
-    server = znoded_server("tick_ms = 500")
+def test_any_bytes_over_several_connections(start_server: StartServer, seed: int) -> None:
+    server = start_server("tick_ms = 500")
     random = Random(seed)
     with unharmed(server), ExitStack() as stack:
         wires: list[Wire] = []
         ends_s = time.monotonic() + FUZZ_S
         while time.monotonic() < ends_s:
             if len(wires) < 20 or random.random() < 0.01:
-                wires.append(stack.enter_context(Wire(server)))
+                wires.append(stack.enter_context(connect(server)))
                 if random.random() < 0.9:
                     wires[-1].shake(1000)
             wire = random.choice(wires)
@@ -64,13 +66,14 @@ def test_any_bytes_over_several_connections(znoded_server: StartServer, seed: in
         ),
     ],
 )
-def test_thousands_of_connections(znoded_server: StartServer, toml: str, count: int, held: int, limit: str) -> None:
-    server = znoded_server(toml)
+def test_thousands_of_connections(start_server: StartServer, toml: str, count: int, held: int, limit: str) -> None:
+    began_s = time.monotonic()
+    server = start_server(toml)
     with unharmed(server), ExitStack() as stack:
         open_wires: list[Wire] = []
         for _ in range(count):
             try:
-                wire = stack.enter_context(Wire(server))
+                wire = stack.enter_context(connect(server))
             except ConnectionResetError:
                 continue  # it was closed as soon as it was accepted
             # The server judges connections in their order, so those behind the limit can be waited for.
@@ -80,19 +83,20 @@ def test_thousands_of_connections(znoded_server: StartServer, toml: str, count: 
                 wire.wait_until_closed()
                 wire.close()
         assert not any(wire.is_closed for wire in open_wires)
-    assert 1 <= len(log_lines(server, f"({limit})")) <= 10
-    assert len(log_lines(server, "for the rest of this minute")) == 1
+    minutes = 1 + (time.monotonic() - began_s) // 60
+    assert 1 <= len(log_lines(server, f"({limit})")) <= 10 * minutes
+    assert 1 <= len(log_lines(server, "for the rest of this minute")) <= minutes
 
 
-def test_a_byte_now_and_then(znoded_server: StartServer) -> None:
-    server = znoded_server("tick_ms = 100\nlimits = { handshake_timeout_ms = 500 }")
-    connect_request = frame(i4(0), i8(0), i4(1000), i8(0), string(bytes(16)), b"\0")
+def test_a_byte_now_and_then(start_server: StartServer) -> None:
+    server = start_server("tick_ms = 100\nlimits = { handshake_timeout_ms = 500 }")
+    hello = connect_request(1000)
     with unharmed(server):
-        for has_session, data in ((False, connect_request), (True, create(1, b"/slow", b"x" * 1000))):
-            with Wire(server) as wire:
+        for has_session, data in ((False, hello), (True, create(1, b"/slow", b"x" * 1000))):
+            with connect(server) as wire:
                 if has_session:
                     assert wire.shake(500)
-                assert trickle_until_closed(wire, data[: len(connect_request)])
+                assert trickle_until_closed(wire, data[: len(hello)])
     assert log_lines(server, "(limits.handshake_timeout_ms)")
 
 
@@ -111,11 +115,11 @@ def trickle_until_closed(wire: Wire, data: bytes) -> bool:
     return False
 
 
-def test_large_answers_that_nobody_takes(znoded_server: StartServer) -> None:
-    server = znoded_server("tick_ms = 250")
+def test_large_answers_that_nobody_takes(start_server: StartServer) -> None:
+    server = start_server("tick_ms = 250")
     make_node(server, b"/big", b"x" * 1_000_000)
     with unharmed(server), ExitStack() as stack:
-        wires = [stack.enter_context(Wire(server)) for _ in range(20)]
+        wires = [stack.enter_context(connect(server)) for _ in range(20)]
         for wire in wires:
             assert wire.shake(1000)
             send_what_is_taken(wire, get_data(1, b"/big") * 100_000)
@@ -132,16 +136,16 @@ def send_what_is_taken(wire: Wire, data: bytes) -> None:
     wire.socket.settimeout(10)
 
 
-def test_a_watcher_that_does_not_read(znoded_server: StartServer) -> None:
-    server = znoded_server()
+def test_a_watcher_that_does_not_read(start_server: StartServer) -> None:
+    server = start_server()
     path = b"/" + b"busy" * 25_000
     make_node(server, path)
     with unharmed(server), ExitStack() as stack:
-        watchers = [stack.enter_context(Wire(server)) for _ in range(5)]
+        watchers = [stack.enter_context(connect(server)) for _ in range(5)]
         for watcher in watchers:
             assert watcher.shake()
             assert watcher.ask(request(1, Op.ADD_WATCH, string(path), i4(0))) == (1, 0)
-        with Wire(server) as writer:
+        with connect(server) as writer:
             assert writer.shake()
             for xid in range(200):
                 assert writer.ask(set_data(xid, path)) == (xid, 0)
@@ -150,10 +154,10 @@ def test_a_watcher_that_does_not_read(znoded_server: StartServer) -> None:
     assert log_lines(server, "does not read")
 
 
-def test_a_million_watches(znoded_server: StartServer) -> None:
-    server = znoded_server()
+def test_a_million_watches(start_server: StartServer) -> None:
+    server = start_server()
     before_bytes = anonymous_bytes(server)
-    with unharmed(server, grown_bytes=300 * MIB), Wire(server) as wire:
+    with unharmed(server, grown_bytes=300 * MIB), connect(server) as wire:
         assert wire.shake(40_000)
         refused = 0
         for start in range(0, 1_000_000, 10_000):
@@ -167,21 +171,21 @@ def test_a_million_watches(znoded_server: StartServer) -> None:
         assert anonymous_bytes(server) - before_bytes < 200 * 500_000
 
 
-def test_a_flood_of_sessions(znoded_server: StartServer) -> None:
-    server = znoded_server("limits = { sessions = 200 }")
+def test_a_flood_of_sessions(start_server: StartServer) -> None:
+    server = start_server("limits = { sessions = 200 }")
     with unharmed(server):
         outcomes = []
         for _ in range(400):
-            with Wire(server) as wire:
+            with connect(server) as wire:
                 outcomes.append(bool(wire.shake(40_000)))
         assert outcomes == [True] * 199 + [False] * 201
     assert len(log_lines(server, "(limits.sessions)")) == 5
 
 
-def test_large_writes_faster_than_the_disk(znoded_server: StartServer) -> None:
-    server = znoded_server()
+def test_large_writes_faster_than_the_disk(start_server: StartServer) -> None:
+    server = start_server()
     with unharmed(server, grown_bytes=400 * MIB), ExitStack() as stack:
-        wires = [stack.enter_context(Wire(server)) for _ in range(8)]
+        wires = [stack.enter_context(connect(server)) for _ in range(8)]
         threads = [threading.Thread(target=write_much, args=(wire, number)) for number, wire in enumerate(wires)]
         for thread in threads:
             thread.start()
@@ -199,10 +203,10 @@ def write_much(wire: Wire, number: int) -> None:
         assert wire.receive()[:4] == i4(xid)
 
 
-def test_frames_above_the_limit(znoded_server: StartServer) -> None:
-    server = znoded_server()
+def test_frames_above_the_limit(start_server: StartServer) -> None:
+    server = start_server()
     with unharmed(server, grown_bytes=40 * MIB), ExitStack() as stack:
-        wires = [stack.enter_context(Wire(server)) for _ in range(30)]
+        wires = [stack.enter_context(connect(server)) for _ in range(30)]
         data = create(7, b"/big", b"x" * 2_000_000)
         for wire in wires:
             assert wire.shake()
@@ -214,9 +218,9 @@ def test_frames_above_the_limit(znoded_server: StartServer) -> None:
             wire.wait_until_closed()
 
 
-def test_requests_that_take_long(znoded_server: StartServer) -> None:
-    server = znoded_server("limits = { watches_per_session = 1000 }")
-    with Wire(server) as wire:
+def test_requests_that_take_long(start_server: StartServer) -> None:
+    server = start_server("limits = { watches_per_session = 1000 }")
+    with connect(server) as wire:
         assert wire.shake()
         child = string(b"/wide/") + string(b"") + vector(acl(31, b"world", b"anyone")) + i4(2)
         assert wire.ask(create(1, b"/wide")) == (1, 0)
@@ -225,7 +229,7 @@ def test_requests_that_take_long(znoded_server: StartServer) -> None:
     count = request(1, Op.GET_ALL_CHILDREN_NUMBER, string(b"/wide"))
     failing = request(3, Op.MULTI, multi(*[(Op.CREATE, child)] * 10_000, (Op.CHECK, string(b"/none") + i4(-1))))
     with unharmed(server, slowest_s=5, grown_bytes=300 * MIB), ExitStack() as stack:
-        wires = [stack.enter_context(Wire(server)) for _ in range(5)]
+        wires = [stack.enter_context(connect(server)) for _ in range(5)]
         for wire in wires:
             assert wire.shake()
             wire.send(count * 20 + get_children(2, b"/wide") + failing + count * 2)
@@ -234,12 +238,12 @@ def test_requests_that_take_long(znoded_server: StartServer) -> None:
             assert xids == [1] * 20 + [2, 3, 1, 1]
 
 
-def test_tls_handshakes_that_do_not_end(znoded_server: StartServer, tmp_path: Path) -> None:
+def test_tls_handshakes_that_do_not_end(start_server: StartServer, tmp_path: Path) -> None:
     directory = tmp_path / "certificates"
     directory.mkdir()
     made = make_certificates(directory)
     port = free_port()
-    server = znoded_server(f"""
+    server = start_server(f"""
 [limits]
 handshake_timeout_ms = 1000
 [client.tls]

@@ -1,114 +1,27 @@
-"""Clients on real sockets: one that talks plainly, and an honest one that watches over its answers meanwhile."""
+"""An honest client that checks its answers while another one misbehaves, and what the server shows meanwhile."""
 
 from __future__ import annotations
 
 import re
-import select
-import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Self
 
-from tests.jute.factory import frame, i4, i8, request, string
+from tests.jute.factory import i4, request, string
 from tests.server.harness import create, get_data, set_data
 from tests.server_process import ServerProcess
+from tests.support.socket_client import Wire
 from znoded.jute.ops import Op
-from znoded.jute.primitives import Reader
 
 #: How long any answer may take; a busy machine is no failure, a server that stands still is.
 ANSWER_TIMEOUT_S = 10.0
 
 
-class Wire:
-    """One connection."""
-
-    def __init__(self, server: ServerProcess) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", server.port), ANSWER_TIMEOUT_S)
-        self._received = b""
-
-    def shake(self, timeout_ms: int = 10_000) -> bytes:
-        """Open a session: the connect response, empty if the server closed instead."""
-        self.send(frame(i4(0), i8(0), i4(timeout_ms), i8(0), string(bytes(16)), b"\0"))
-        return self.receive()
-
-    def send(self, data: bytes) -> None:
-        """Send all of it. Raises OSError."""
-        self.socket.sendall(data)
-
-    def receive_exactly(self, size_bytes: int) -> bytes:
-        """So many bytes, whatever frames they are. Raises OSError."""
-        while len(self._received) < size_bytes:
-            data = self.socket.recv(1 << 20)
-            if not data:
-                raise ConnectionError("the server closed the connection")
-            self._received += data
-        data, self._received = self._received[:size_bytes], self._received[size_bytes:]
-        return data
-
-    def receive(self) -> bytes:
-        """The next frame; empty if the server closed the connection."""
-        while len(self._received) < 4 or len(self._received) < 4 + int.from_bytes(self._received[:4], "big"):
-            try:
-                data = self.socket.recv(1 << 20)
-            except ConnectionResetError:
-                return b""
-            if not data:
-                return b""
-            self._received += data
-        end = 4 + int.from_bytes(self._received[:4], "big")
-        payload, self._received = self._received[4:end], self._received[end:]
-        return payload
-
-    def ask(self, data: bytes) -> tuple[int, int]:
-        """Send a request: the xid and the error of the answer, (0, 0) if the server closed the connection."""
-        self.send(data)
-        payload = self.receive()
-        if not payload:
-            return 0, 0
-        reader = Reader(payload)
-        xid, _, error = reader.int(), reader.long(), reader.int()
-        return xid, error
-
-    @property
-    def is_closed(self) -> bool:
-        """Whether the server closed the connection; what it sent before is thrown away."""
-        self.socket.setblocking(False)
-        try:
-            while self.socket.recv(1 << 20):
-                pass
-        except BlockingIOError:
-            return False
-        except OSError:
-            return True
-        finally:
-            self.socket.settimeout(ANSWER_TIMEOUT_S)
-        return True
-
-    def wait_until_closed(self) -> None:
-        """Throw away what comes until the server closes. Raises TimeoutError."""
-        with suppress(ConnectionResetError, BrokenPipeError):
-            while self.socket.recv(1 << 20):
-                pass
-
-    def wait_until_cut_off(self) -> None:
-        """Wait, without taking what came, until the server aborts the connection. Raises TimeoutError."""
-        poll = select.poll()
-        poll.register(self.socket, 0)  # an end is told in any case
-        if not poll.poll(ANSWER_TIMEOUT_S * 1000):
-            raise TimeoutError("the server did not cut the connection off")
-
-    def close(self) -> None:
-        """Break off."""
-        self.socket.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
+def connect(server: ServerProcess) -> Wire:
+    """A connection that takes a late answer for a failure."""
+    return Wire(server.port, ANSWER_TIMEOUT_S)
 
 
 class HonestClient(threading.Thread):
@@ -116,7 +29,7 @@ class HonestClient(threading.Thread):
 
     def __init__(self, server: ServerProcess) -> None:
         super().__init__(daemon=True)
-        self._wire = Wire(server)
+        self._wire = connect(server)
         self._stopping = threading.Event()
         self.fault: BaseException | None = None
         self.rounds = 0
@@ -220,6 +133,6 @@ def log_lines(server: ServerProcess, part: str) -> list[str]:
 
 def make_node(server: ServerProcess, path: bytes, data: bytes = b"") -> None:
     """Create a node."""
-    with Wire(server) as wire:
+    with connect(server) as wire:
         assert wire.shake()
         assert wire.ask(create(1, path, data)) == (1, 0)

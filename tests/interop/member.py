@@ -10,9 +10,9 @@ from pathlib import Path
 from cryptography import x509
 
 from tests.cell_processes import CellProcesses
-from tests.interop.certificates import make_certificates
 from tests.proxy_process import ProxyProcess
 from tests.server_process import ServerProcess, free_port
+from znoded.testing.certificates import make_certificates
 
 SUPER_PASSWORD = "test"
 
@@ -64,7 +64,7 @@ class Member:
 
 
 @contextmanager
-def member(directory: Path) -> Iterator[Member]:
+def member(directory: Path, configuration: str = CONFIGURATION) -> Iterator[Member]:
     """Start a member in `directory`, which exists, and end it with the block. No client may bring it to a traceback."""
     certificates = make_certificates(directory, CLIENT_SUBJECT)
     (directory / "client.pem").write_bytes(
@@ -72,7 +72,7 @@ def member(directory: Path) -> Iterator[Member]:
     )
     (directory / "ca.pem").write_bytes(certificates.ca_certificate.read_bytes())
     secure_port = free_port()
-    toml = CONFIGURATION + TLS.format(certificates=certificates, secure_port=secure_port)
+    toml = configuration + TLS.format(certificates=certificates, secure_port=secure_port)
     with ServerProcess(directory, toml) as server:
         yield Member(server, server.address, f"127.0.0.1:{secure_port}", directory)
     expect_no_traceback(server)

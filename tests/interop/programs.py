@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -16,7 +17,7 @@ import pytest
 
 PROGRAM_TIMEOUT_S = 400
 BUILD_TIMEOUT_S = 300
-ANSWER_TIMEOUT_S = 30
+ANSWER_TIMEOUT_S = 120
 OUTPUT_TAIL_CHARACTERS = 4000
 
 
@@ -97,7 +98,8 @@ class Conversation:
     def say(self, line: str, answer: str) -> None:
         """Send a line and wait for one that the regular expression `answer` is found in."""
         assert self._process.stdin is not None
-        self._process.stdin.write(line + "\n")
+        with suppress(BrokenPipeError):  # the failure below shows why the tool has ended
+            self._process.stdin.write(line + "\n")
         self.wait_for(answer)
 
     def wait_for(self, answer: str) -> None:

@@ -23,6 +23,59 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedMemberDown", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
             value: 1
+  - name: ZnodedMemberNotScraped
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded", instance="a"}'
+        values: '1x20'
+      - series: 'up{job="znoded", instance="b"}'
+        values: '1x9 stale'
+      - series: 'up{job="znoded", instance="p", role="proxy"}'
+        values: '1x20'
+      - series: 'znoded_quorum_size{job="znoded", instance="a"}'
+        values: '2x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing", severity="warning", job="znoded"}'
+            value: 1
+  - name: ZnodedMetricsMissing
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded", instance="good"}'
+        values: '1x19 stale'
+      - series: 'znoded_serving{job="znoded", instance="good"}'
+        values: '0x19'
+      - series: 'up{job="znoded", instance="other"}'
+        values: '0x6 1x12 stale'
+      - series: 'up{job="znoded", instance="p", role="proxy"}'
+        values: '1x6 stale'
+      - series: 'znoded_proxy_serving{job="znoded", instance="p", role="proxy"}'
+        values: '1x6'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing"}
+        eval_time: 6m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job="znoded", instance="other"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job="znoded", role="proxy"}'
+            value: 1
+      - expr: ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job="znoded"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job="znoded", role="proxy"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job=""}'
+            value: 1
   - name: ZnodedNoQuorum
     interval: 1m
     input_series:
@@ -55,6 +108,27 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedDiskFull", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
             value: 1
+  - name: ZnodedStateDiverged
+    interval: 1m
+    input_series:
+      - series: 'znoded_divergence_alarms{job="znoded-good", instance="one"}'
+        values: '0x9'
+      - series: 'znoded_divergence_alarms{job="znoded", instance="one"}'
+        values: '0x3 1x3 0x1'
+      - series: 'znoded_divergence_alarms{job="znoded", instance="repaired"}'
+        values: '0x3 _x2 1x1 0x1'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedStateDiverged", alertstate="firing"}
+        eval_time: 3m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedStateDiverged", alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedStateDiverged", alertstate="firing", severity="critical", job="znoded"}'
+            value: 1
+      - expr: ALERTS{alertname="ZnodedStateDiverged", alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
   - name: ZnodedFrequentLeaderChanges
     interval: 1m
     input_series:
@@ -177,6 +251,35 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedKeyspaceFilling", alertstate="firing", severity="warning", job="bad"}'
             value: 1
+  - name: ZnodedQuotaExceeded
+    interval: 1m
+    input_series:
+      - series: 'znoded_quotas_exceeded{job="good"}'
+        values: '0x9'
+      - series: 'znoded_quotas_exceeded{job="bad"}'
+        values: '1x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedQuotaExceeded", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedQuotaExceeded", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedQuotaExceeded", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+  - name: ZnodedSequenceCounter
+    interval: 1m
+    input_series:
+      - series: 'znoded_sequence_number_max{job="good"}'
+        values: '1610612735x9'
+      - series: 'znoded_sequence_number_max{job="bad"}'
+        values: '1610612736x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedSequenceCounter", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedSequenceCounter", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
   - name: ZnodedReactorStalls
     interval: 1m
     input_series:
@@ -220,6 +323,8 @@ tests:
         values: '100x9'
       - series: 'znoded_max_file_descriptor_count{job="znoded", instance="bad"}'
         values: '100x9'
+      - series: 'znoded_max_file_descriptor_count{job="znoded", instance="exhausted"}'
+        values: '1000x9'
     promql_expr_test:
       - expr: ALERTS{alertname="ZnodedFileDescriptors", alertstate="firing"}
         eval_time: 4m
@@ -228,6 +333,8 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedFileDescriptors", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedFileDescriptors", alertstate="firing", severity="warning", job="znoded", instance="exhausted"}'
             value: 1
   - name: ZnodedCertificateExpiry
     interval: 1m
@@ -254,6 +361,12 @@ tests:
         values: '-93300x9'
       - series: 'znoded_last_backup_timestamp_seconds{job="good", instance="b"}'
         values: '-200000x9'
+      - series: 'znoded_last_backup_timestamp_seconds{job="restarted", instance="a"}'
+        values: '-93300 stale'
+      - series: 'znoded_last_backup_timestamp_seconds{job="weekly", instance="a"}'
+        values: '-200000x9'
+      - series: 'znoded_backup_interval_seconds{job="weekly", instance="a"}'
+        values: '604800x9'
     promql_expr_test:
       - expr: ALERTS{alertname="ZnodedBackupTooOld", alertstate="firing"}
         eval_time: 4m
@@ -261,7 +374,55 @@ tests:
       - expr: ALERTS{alertname="ZnodedBackupTooOld", alertstate="firing"}
         eval_time: 8m
         exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedBackupTooOld", alertstate="firing", severity="warning", job="restarted"}'
+            value: 1
           - labels: 'ALERTS{alertname="ZnodedBackupTooOld", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+  - name: ZnodedBackupsFailing
+    interval: 1m
+    input_series:
+      - series: 'znoded_backup_failures_total{job="never"}'
+        values: '1x30'
+      - series: 'znoded_backup_failures_total{job="once"}'
+        values: '0x5 1x25'
+      - series: 'znoded_last_backup_timestamp_seconds{job="once"}'
+        values: '0x30'
+      - series: 'znoded_backup_failures_total{job="again"}'
+        values: '0+1x30'
+      - series: 'znoded_last_backup_timestamp_seconds{job="again"}'
+        values: '0x30'
+      - series: 'znoded_backup_failures_total{job="unused"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedBackupsFailing", alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedBackupsFailing", alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedBackupsFailing", alertstate="firing", severity="warning", job="never"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedBackupsFailing", alertstate="firing", severity="warning", job="again"}'
+            value: 1
+  - name: ZnodedNoBackup
+    interval: 1m
+    input_series:
+      - series: 'znoded_backup_interval_seconds{job="hangs"}'
+        values: '3600x130'
+      - series: 'znoded_backup_interval_seconds{job="good", instance="a"}'
+        values: '3600x130'
+      - series: 'znoded_last_backup_timestamp_seconds{job="good", instance="b"}'
+        values: '0x130'
+      - series: 'znoded_backup_interval_seconds{job="unused"}'
+        values: '0x130'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedNoBackup", alertstate="firing"}
+        eval_time: 119m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedNoBackup", alertstate="firing"}
+        eval_time: 121m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedNoBackup", alertstate="firing", severity="warning", job="hangs"}'
             value: 1
   - name: ZnodedProxyDown
     interval: 1m
@@ -364,4 +525,132 @@ tests:
         eval_time: 25m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedSlowProxiesDropped", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
+            value: 1
+  - name: ZnodedMigrationLinkDown
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_link_up{job="znoded-good", instance="a"}'
+        values: '1x4 0 1x3'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="a", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-good", instance="b"}'
+        values: '1x4 0 1x3'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="b", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-good", instance="c"}'
+        values: '0x8'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="c", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-bad", instance="a"}'
+        values: '1x4 0x3'
+      - series: 'znoded_migration_phase{job="znoded-bad", instance="a", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-bad", instance="b"}'
+        values: '1x4 0x3'
+      - series: 'znoded_migration_phase{job="znoded-bad", instance="b", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-bad", instance="c"}'
+        values: '1x8'
+      - series: 'znoded_migration_phase{job="znoded-bad", instance="c", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_link_up{job="znoded-own", instance="a"}'
+        values: '0x8'
+      - series: 'znoded_migration_phase{job="znoded-own", instance="a", phase="following"}'
+        values: '0x8'
+      - series: 'znoded_migration_phase{job="znoded-own", instance="a", phase="own"}'
+        values: '1x8'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationLinkDown", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationLinkDown", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationLinkDown", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedMigrationLinkUnstable
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_links_total{job="znoded-good", instance="a"}'
+        values: '1x19 3 5x10'
+      - series: 'znoded_migration_links_total{job="znoded-bad", instance="a"}'
+        values: '1x19 3 5x10'
+      - series: 'znoded_migration_links_total{job="znoded-bad", instance="b"}'
+        values: '0x21 2x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationLinkUnstable", alertstate="firing"}
+        eval_time: 21m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationLinkUnstable", alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationLinkUnstable", alertstate="firing", severity="warning", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedMigrationLag
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_lag_txns{job="znoded-good", instance="a"}'
+        values: '1000x4 5000 1000x3'
+      - series: 'znoded_migration_lag_txns{job="znoded-bad", instance="a"}'
+        values: '0x4 1001x3'
+      - series: 'znoded_migration_lag_txns{job="znoded-bad", instance="b"}'
+        values: '0x8'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationLag", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationLag", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationLag", alertstate="firing", severity="warning", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedMigrationDiverged
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_phase{job="znoded-good", instance="a", phase="following"}'
+        values: '1x8'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="a", phase="diverged"}'
+        values: '0x8'
+      - series: 'znoded_migration_phase{job="znoded-bad", instance="a", phase="diverged"}'
+        values: '0x4 1x3'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationDiverged", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationDiverged", alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationDiverged", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedMigrationStrayWrites
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_stray_writes{job="znoded-good", instance="a"}'
+        values: '0x8'
+      - series: 'znoded_migration_stray_writes{job="znoded-bad", instance="a"}'
+        values: '0x4 1x3'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationStrayWrites", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationStrayWrites", alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationStrayWrites", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
+  - name: ZnodedMigrationOldPortOpen
+    interval: 1m
+    input_series:
+      - series: 'znoded_migration_old_ports_open{job="znoded-good", instance="a"}'
+        values: '0x8'
+      - series: 'znoded_migration_old_ports_open{job="znoded-bad", instance="a"}'
+        values: '0x4 1x3'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationOldPortOpen", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationOldPortOpen", alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationOldPortOpen", alertstate="firing", severity="critical", job="znoded-bad"}'
             value: 1

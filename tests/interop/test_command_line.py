@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from tests.cli.lock_command import LockCommand
 from tests.cli.running import Znoded
 from tests.cli.tree_commands import TreeCommands
 from tests.interop.java_programs import class_path
@@ -16,6 +17,7 @@ def zookeeper(parts, tmp_path_factory):
     directory, port = tmp_path_factory.mktemp("zookeeper"), free_port()
     (directory / "zoo.cfg").write_text(
         f"dataDir={directory}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nforceSync=no\n"
+        "tickTime=2000\n"
     )
     java = parts.program("java", "default-jre-headless")
     command = [java, "-Xmx128m", "-cp", class_path(parts, "debian"), "org.apache.zookeeper.server.ZooKeeperServerMain"]
@@ -31,6 +33,12 @@ def zookeeper(parts, tmp_path_factory):
 
 
 class TestOnZooKeeper(TreeCommands):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestLockOnZooKeeper(LockCommand):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

@@ -13,11 +13,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.jute.factory import frame, i4, i8, request, string
-from tests.net.twistd import TIMEOUT_S, loopback, wait_until
+from tests.jute.factory import i4, request, string
+from tests.net.twistd import TIMEOUT_S, loopback
 from tests.pki import Pki
 from tests.server.harness import get_data
 from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.codec import connect_request
+from tests.support.waiting import wait_until
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 
@@ -63,7 +65,7 @@ def site(parts, tmp_path, request):
     command = [haproxy, "-db", "-f", tmp_path / "haproxy.cfg"]
     with server, log.open("wb") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:
-            wait_until(lambda: log.read_text().count("Health check for") >= text.count("    server "))
+            wait_until(lambda: log.read_text().count("Health check for") >= text.count("    server "), ignoring=OSError)
             assert "failed" not in log.read_text()
             yield SimpleNamespace(server=server, plain=front["2181"], tls=front["2281"], api=front["2380"])
         finally:
@@ -89,7 +91,7 @@ def exchange(connection, data):
 
 
 def open_session(connection, header=b""):
-    return exchange(connection, header + frame(i4(0), i8(0), i4(30_000), i8(0), string(bytes(16)), b"\0"))
+    return exchange(connection, header + connect_request(30_000))
 
 
 def error_of(connection, data):

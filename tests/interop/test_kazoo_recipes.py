@@ -24,8 +24,8 @@ Connect = Callable[[], KazooClient]
 
 
 @pytest.fixture
-def server(znoded_server: Callable[..., ServerProcess]) -> ServerProcess:
-    return znoded_server()
+def server(start_server: Callable[..., ServerProcess]) -> ServerProcess:
+    return start_server()
 
 
 @pytest.fixture

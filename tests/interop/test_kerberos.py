@@ -14,6 +14,7 @@ import pytest
 
 from tests.interop.java_programs import class_path
 from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.waiting import wait_until
 
 REALM = "EXAMPLE.TEST"
 DEADLINE_S = 90
@@ -73,13 +74,6 @@ client.start(60)
 print(client.get(sys.argv[3])[0].decode())
 client.stop()
 """
-
-
-def wait_until(condition):
-    give_up_s = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < give_up_s
-        time.sleep(0.1)
 
 
 def listens(port):
@@ -252,6 +246,8 @@ def test_the_admin_listener_takes_negotiate(realm):
         assert ask(port, "/metrics", header)[0] == 401, "a token is good once"
     assert ask(port, "/metrics", f"Negotiate {realm.token('alice', 'other')}")[0] == 401
     assert "admin login: the Kerberos ticket was refused" in (home / "log").read_text()
+    assert ask(port, "/metrics", f"Negotiate {realm.token('alice', 'zookeeper')}")[0] == 401
+    assert "not for HTTP/HOST" in (home / "log").read_text()
     command = [sys.executable, "-c", "import sys, znoded.command as c; sys.exit(c.main())", "backup"]
     command += [str(home / "backup"), f"--admin=localhost:{port}", "--auth=kerberos"]
     assert "kinit" in realm.run(command).stdout

@@ -11,8 +11,9 @@ import urllib.request
 import pytest
 
 from tests.cell_processes import CellProcesses
-from tests.net.twistd import TIMEOUT_S, loopback, wait_until
+from tests.net.twistd import TIMEOUT_S, loopback
 from tests.server_process import ROOT, free_port
+from tests.support.waiting import wait_until
 
 EXAMPLE = re.search(r"```nginx\n(.*?)```", (ROOT / "docs" / "api.md").read_text(), re.DOTALL)[1]
 #: Stricter than nginx's default of 60 s, so that the test need not wait that long.
@@ -55,7 +56,7 @@ def url(nginx, cell, api_ports, tmp_path):
     )
     with subprocess.Popen([nginx, "-e", "stderr", "-p", tmp_path, "-c", tmp_path / "nginx.conf"]) as process:
         try:
-            wait_until(lambda: socket.create_connection(("127.0.0.1", ports["8000"])).close() is None)
+            wait_until(lambda: socket.create_connection(("127.0.0.1", ports["8000"])).close() is None, ignoring=OSError)
             yield f"http://127.0.0.1:{ports['8000']}"
         finally:
             process.kill()

@@ -24,6 +24,7 @@ from kazoo.exceptions import NoNodeError
 
 from tests.interop.conftest import Parts
 from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 
 HOST = "127.0.0.1"
 TTL_S = 5
@@ -44,7 +45,7 @@ bootstrap:
   dcs:
     ttl: {ttl_s}
     loop_wait: 1
-    retry_timeout: 10
+    retry_timeout: 60
     postgresql:
       use_pg_rewind: true
       parameters:
@@ -162,18 +163,9 @@ class Node:
         return path.read_text(errors="replace")[-20_000:] if path.exists() else ""
 
 
-def eventually(what: str, holds: Callable[[], bool], within_s: float = 60.0) -> None:
-    """Poll until `holds()`; fail with `what` after `within_s`."""
-    deadline = time.monotonic() + within_s
-    while not holds():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {within_s} s: {what}")
-        time.sleep(0.2)
-
-
 @pytest.fixture
-def coordinator(znoded_server: Callable[..., ServerProcess]) -> ServerProcess:
-    return znoded_server()
+def coordinator(start_server: Callable[..., ServerProcess]) -> ServerProcess:
+    return start_server()
 
 
 @pytest.fixture
@@ -190,9 +182,9 @@ def pair(parts: Parts, coordinator: ServerProcess) -> Iterator[list[Node]]:
         shutil.chown(path, POSTGRES_USER, POSTGRES_USER)
     try:
         nodes[0].start()
-        eventually("the first node leads", nodes[0].leads)
+        wait_until(nodes[0].leads, "the first node leads", min_pause_s=0.2)
         nodes[1].start()
-        eventually("the second node follows", nodes[1].follows)
+        wait_until(nodes[1].follows, "the second node follows", min_pause_s=0.2)
         yield nodes
     finally:
         for node in nodes:
@@ -218,17 +210,19 @@ def told_of_checkpoint(coordinator: ServerProcess, name: str) -> bool:
 def test_the_replica_is_promoted_when_the_leader_dies(pair: list[Node], coordinator: ServerProcess) -> None:
     leader, replica = pair
     assert leader.ask("create table kept (value int); insert into kept values (1)") is not None
-    eventually("the row is replicated", lambda: replica.ask("select value from kept") == "1")
+    wait_until(lambda: replica.ask("select value from kept") == "1", "the row is replicated", min_pause_s=0.2)
     leader.kill()
-    eventually("the replica leads", replica.leads, within_s=TTL_S + 25)
+    wait_until(replica.leads, "the replica leads", timeout_s=TTL_S + 25, min_pause_s=0.2)
     assert replica.ask("insert into kept values (2)") is not None
     assert replica.ask("select sum(value) from kept") == "3"
     # Patroni 3.0.2 forgets an event that comes while it reads the members, on ZooKeeper as here: `_cluster_loader` sets
     # `_fetch_cluster` last. An old leader that comes back within this second may wait for the checkpoint for ever.
-    eventually("the new leader has made its checkpoint", lambda: told_of_checkpoint(coordinator, replica.name))
+    wait_until(
+        lambda: told_of_checkpoint(coordinator, replica.name), "the new leader has made its checkpoint", min_pause_s=0.2
+    )
     leader.start()
-    eventually("the old leader follows the new one", leader.follows)
-    eventually("the new row is replicated", lambda: leader.ask("select sum(value) from kept") == "3")
+    wait_until(leader.follows, "the old leader follows the new one", min_pause_s=0.2)
+    wait_until(lambda: leader.ask("select sum(value) from kept") == "3", "the new row is replicated", min_pause_s=0.2)
 
 
 def test_a_restart_of_the_coordinator_leaves_the_leader_in_place(pair: list[Node], coordinator: ServerProcess) -> None:
@@ -237,7 +231,11 @@ def test_a_restart_of_the_coordinator_leaves_the_leader_in_place(pair: list[Node
     coordinator.stop()
     coordinator.start()
     back_s = time.time()
-    eventually("Patroni sees znoded again", lambda: all(node.last_saw_coordinator_s() > back_s for node in pair))
+    wait_until(
+        lambda: all(node.last_saw_coordinator_s() > back_s for node in pair),
+        "Patroni sees znoded again",
+        min_pause_s=0.2,
+    )
     after = leader.state()
     assert leader.leads()
     assert replica.follows()

@@ -43,10 +43,10 @@ def test_every_query_of_the_dashboard_is_valid(promtool: Promtool, tmp_path: Pat
 
 
 def test_the_metrics_parse_and_only_zookeeper_s_names_break_the_conventions(
-    promtool: Promtool, znoded_server: Callable[..., ServerProcess]
+    promtool: Promtool, start_server: Callable[..., ServerProcess]
 ) -> None:
     port = free_port()
-    znoded_server(f'[metrics]\nlisten = "tcp:{port}:interface=127.0.0.1"\n')
+    start_server(f'[metrics]\nlisten = "tcp:{port}:interface=127.0.0.1"\n')
     with urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
         done = promtool("check", "metrics", text=answer.read().decode())
     assert [line for line in done.stdout.splitlines() if 'should not have "_count" suffix' not in line] == []

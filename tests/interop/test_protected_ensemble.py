@@ -9,14 +9,15 @@ from contextlib import closing
 from urllib.request import urlopen
 
 import pytest
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12
+from cryptography.x509 import load_pem_x509_certificates
 from kazoo.client import KazooClient
 
-from tests.interop.certificates import make_certificates
 from tests.interop.java_programs import VARIANTS, class_path
 from tests.server_process import ServerProcess, free_port
-from znoded.net.key_stores import load_store
+from znoded.net.key_stores import load_keys, load_trusted
 from znoded.net.tls import TlsFilesError
+from znoded.testing.certificates import make_certificates
 
 PASSWORD = "store-secret"
 JAAS = """
@@ -52,7 +53,8 @@ def stores(parts, tmp_path_factory):
     made = make_certificates(directory)
     (directory / "key.pem").write_bytes(made.server_key.read_bytes() + made.server_certificate.read_bytes())
     (directory / "trust.pem").write_bytes(made.ca_certificate.read_bytes())
-    key, chain, _ = load_store(str(directory / "key.pem"))
+    key = load_pem_private_key(made.server_key.read_bytes(), None)
+    chain = load_pem_x509_certificates(made.server_certificate.read_bytes())
     encryption = BestAvailableEncryption(PASSWORD.encode())
     (directory / "key.p12").write_bytes(pkcs12.serialize_key_and_certificates(b"own", key, chain[0], [], encryption))
     trust = f"-importcert -file trust.pem -storepass {PASSWORD}"
@@ -123,10 +125,10 @@ def test_the_status_says_why_there_is_no_link(tmp_path, stores, quorum_port, set
 
 def test_a_damaged_jks_store_or_a_wrong_password_is_named(tmp_path, stores):
     with pytest.raises(TlsFilesError, match="the password is wrong"):
-        load_store(str(stores / "key.jks"), "other")
+        load_keys(str(stores / "key.jks"), "other")
     whole = (stores / "trust.jks").read_bytes()
-    assert len(load_store(str(stores / "trust.jks")).certificates) == 1
+    assert len(load_trusted(str(stores / "trust.jks"))) == 1
     for size_bytes in range(0, len(whole), 7):
         (tmp_path / "cut").write_bytes(whole[:size_bytes])
         with pytest.raises(TlsFilesError, match="cannot be used for TLS"):
-            load_store(str(tmp_path / "cut"))
+            load_trusted(str(tmp_path / "cut"))

@@ -1,9 +1,11 @@
 """docs/scheduled-backups.md against a real S3 server (MinIO), and its encryption against the real `age`."""
 
+import io
 import os
 import re
 import subprocess
 from contextlib import contextmanager, suppress
+from types import SimpleNamespace
 from urllib.request import urlopen
 
 import boto3
@@ -12,8 +14,8 @@ import pytest
 from tests.backup.test_schedule import failures
 from tests.docs.shell_blocks import ShellBlocks
 from tests.migrate.test_commands import connected
-from tests.recipes.waiting import eventually
 from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.backup import s3
 from znoded.backup.store import backups_among
 
@@ -41,7 +43,7 @@ def minio(parts, tmp_path, monkeypatch):
         arguments = [program, "server", "--quiet", "--address", address, str(tmp_path / "s3")]
         with subprocess.Popen(arguments, env=os.environ | settings | {"HOME": str(tmp_path)}) as process:
             try:
-                eventually(is_ready)
+                wait_until(is_ready)
                 yield
             finally:
                 process.kill()
@@ -51,7 +53,7 @@ def minio(parts, tmp_path, monkeypatch):
     return f"http://{address}", running
 
 
-def test_the_page(parts, minio, tmp_path, znoded_server):
+def test_the_page(parts, minio, tmp_path, start_server):
     url, running = minio
     key = tmp_path / "backup.key"
     made = subprocess.run([parts.program("age-keygen", "age"), "-o", key], capture_output=True, text=True, check=True)
@@ -59,15 +61,15 @@ def test_the_page(parts, minio, tmp_path, znoded_server):
     toml = re.sub(r"age1\w+", made.stderr.split()[-1], toml).replace("https://s3.example.org", url)
     store = s3.S3Store("s3://backups/znoded", url)
     with running():
-        server = znoded_server(toml.replace("3600000", "1000").replace("keep = 24", "keep = 2"))
+        server = start_server(toml.replace("3600000", "1000").replace("keep = 24", "keep = 2"))
         with connected(server.address) as client:
             zxid = client.create("/kept", include_data=True)[1].czxid
-        eventually(lambda: server.log_path.read_text().count("a backup was written") >= 4)
-        eventually(lambda: len(store.names()) == 2)
+        wait_until(lambda: server.log_path.read_text().count("a backup was written") >= 4)
+        wait_until(lambda: len(store.names()) == 2)
         before = backups_among(store.names())
-    eventually(lambda: failures(server))
+    wait_until(lambda: failures(server))
     with running():
-        eventually(lambda: backups_among(store.names())[-1] > before[-1])
+        wait_until(lambda: backups_among(store.names())[-1] > before[-1])
         server.stop()
         restored = ServerProcess(tmp_path)
         places = {"https://s3.example.org": url, "backup.key": key, "/var/lib/znoded/data": restored.data_dir}
@@ -87,11 +89,14 @@ def test_an_upload_of_several_parts_is_whole_and_one_that_fails_leaves_nothing(m
     store, pieces = s3.S3Store("s3://backups", url), [os.urandom(1 << 20) for _ in range(11)]
 
     def upload(name, error=None):
-        with store.writing(name) as sink:
-            for piece in pieces:
-                sink.write(piece)
-            if error:
+        content = io.BytesIO(b"".join(pieces))
+
+        def read(count=-1):
+            if error and content.tell() > 5 << 20:
                 raise error
+            return content.read(count)
+
+        store.put(name, SimpleNamespace(read=read))
 
     with running():
         upload("whole")

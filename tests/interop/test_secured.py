@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,6 +16,7 @@ from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from tests.interop.programs import build, check_names, run_checks
 from tests.pki import PASSWORD, Pki
 from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.waiting import wait_for_text
 
 SOURCES = Path(__file__).parent / "secured"
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
@@ -99,10 +99,7 @@ def running(home: Path, learner_password: str = "peer-secret") -> Iterator[None]
 
 
 def expect_in_log(home: Path, text: str) -> None:
-    deadline_s = time.monotonic() + 60
-    while text not in (log := (home / "log").read_text()):
-        assert time.monotonic() < deadline_s, log
-        time.sleep(0.1)
+    log = wait_for_text(home / "log", text)
     assert "Traceback" not in log, log
 
 

@@ -220,7 +220,7 @@ def test_a_follower_shows_a_failover_a_lost_quorum_and_its_own_restart(page, exp
 
 def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page, expect, tmp_path):
     with CellProcesses(tmp_path, lambda _number: "", size=2) as cell:
-        upstream = cell.peer_addresses[1]
+        learned, upstream = cell.peer_addresses
         with ProxyProcess(tmp_path / "proxy", [upstream], f"[proxy]\nname = '{MARKUP}'\n") as proxy:
             with connected(proxy.address) as client:
                 assert client.Lock("/job", "worker").acquire()
@@ -233,7 +233,7 @@ def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page
                 page.goto(url(proxy))
                 expect(page.locator("#status")).to_have_text("Live")
                 expect(page.locator("#about")).to_contain_text(f"proxy {MARKUP}")
-                expect(page.locator("tbody td")).to_have_text([upstream, "in use"])
+                expect(page.locator("tbody td")).to_have_text([upstream, "in use", learned, "not in use"])
                 for place, text in ("locks", "worker"), ("sessions", "127.0.0.1:"), ("tree/job", "__lock__"):
                     page.goto(url(proxy, place))
                     expect(page.locator("main")).to_contain_text(text)
@@ -251,8 +251,8 @@ def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page
             expect(cells).to_have_count(0)
 
 
-def test_a_tenant_shows_its_usage_to_those_with_a_role(page, expect, znoded_server):
-    server = znoded_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
+def test_a_tenant_shows_its_usage_to_those_with_a_role(page, expect, start_server):
+    server = start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
     with connected(server.address) as client:
         client.add_auth("digest", "super:pw")
         policy = {"max_znodes": 1, "writes_per_second": 50, "roles": {"reader": [identity("ann")]}}

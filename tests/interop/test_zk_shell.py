@@ -17,10 +17,10 @@ Shell = Callable[[str], str]
 
 
 @pytest.fixture
-def shell(parts: Parts, znoded_server: Callable[..., ServerProcess]) -> Shell:
+def shell(parts: Parts, start_server: Callable[..., ServerProcess]) -> Shell:
     """Runs lines of commands in one zk-shell; returns what it printed."""
     program = parts.program("zk-shell", "pip's zk-shell", also_in=[str(Path(sys.executable).parent)])
-    server = znoded_server('[words]\nallow = ["*"]\n')
+    server = start_server('[words]\nallow = ["*"]\n')
 
     def run(commands: str) -> str:
         done = subprocess.run(

@@ -15,16 +15,17 @@ from tests.tree.following import CHECK, EPOCH, FIRST, OLD, multi
 from znoded.config import parse
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.config.schema import MigrateConfig
+from znoded.daemon.member import assemble_member
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.txns import decode_txn
 from znoded.migrate.control import Control
+from znoded.migrate.conversation import Conversation
 from znoded.migrate.follower import TICK_MS, Follower
 from znoded.migrate.packets import Kind, PacketReader, encode_packet
 from znoded.migrate.snapshot import write_snapshot
 from znoded.migrate.state import ZooKeeperState
-from znoded.server.member import Member
 
 LEADER, CLIENT_PORT = "old2:2888", "old1:2181"
 ENSEMBLE = OldEnsemble((OldServer(11, "old1:2888", False, (CLIENT_PORT,)), OldServer(12, LEADER)), tick_ms=2_000)
@@ -47,24 +48,49 @@ class Migrating(House):
 
     def __init__(self, ensemble=ENSEMBLE):
         self.clock = MemoryReactorClock()
-        self.member = Member(replace(parse({}), migrate=MigrateConfig("zoo.cfg")), self.clock, _Replica)
-        self.replica, self.tree = self.member.replica, self.member.tree
+        self.member = assemble_member(replace(parse({}), migrate=MigrateConfig("zoo.cfg")), self.clock, _Replica)
+        self.replica, self.tree = self.member.backend, self.member.tree
         self.member.start()
         self.replica.commit()
         self.state, self.epoch = ZooKeeperState.new(), EPOCH
         self.state.zxid = FIRST
         self.open, self.link, self.pings = {LEADER}, None, True
-        self.follower = Follower(self.member, self.clock, ensemble, self._connect, maybeDeferred)
-        self.control = Control(self.member, self.clock, self.follower, self._connect, maybeDeferred)
+        self.ports, self.snapshots_fetched = {}, 0
+        parts = self.member.state, self.member.availability, self.member.backend
+        self.follower = Follower(*parts, self.member.migration, self.clock, ensemble, self._connect, maybeDeferred)
+        self.control = Control(
+            *parts, self.member.migration.notes, self.clock, self.follower, self._connect, maybeDeferred
+        )
         self.control.start()
 
     def _connect(self, address, protocol):
         if address not in self.open:
             return fail(ConnectionRefusedError())
+        if isinstance(protocol, Conversation):
+            return self._converse(address, protocol)
         if address == LEADER:
             self.link, self._reader = protocol, PacketReader(self.follower.ensemble.login is not None)
             self.wire = Transport()
         protocol.makeConnection(self.wire if address == LEADER else Transport())
+        return succeed(protocol)
+
+    def _converse(self, address, protocol):
+        """The leader sends a second link its snapshot by itself. `ports` answer at client addresses."""
+        wire = Transport()
+        protocol.makeConnection(wire)
+        if address == LEADER:
+            self.snapshots_fetched += 1
+            protocol.dataReceived(
+                encode_packet(Kind.LEADERINFO, self.epoch << 32, encode_int(0x10000))
+                + encode_packet(Kind.SNAP, self.state.zxid)
+                + snapshot_of(self.state)
+                + encode_packet(Kind.NEWLEADER, self.epoch << 32)
+                + encode_packet(Kind.UPTODATE, -1)
+            )
+        while address in self.ports and (sent := wire.value()):
+            wire.clear()
+            protocol.dataReceived(self.ports[address](sent))
+        protocol.connectionLost()
         return succeed(protocol)
 
     @property

@@ -123,9 +123,9 @@ def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_sinc
 
 
 @pytest.mark.slow
-def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, znoded_server):
+def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_server):
     files.unpack("3.9.5-plain", tmp_path / "old")
-    server = ServerProcess(tmp_path / "old", port=znoded_server().port)
+    server = ServerProcess(tmp_path / "old", port=start_server().port)
     server.launch()
     with pytest.raises(RuntimeError, match="if ZooKeeper still runs"):
         server.wait_until_it_serves()

@@ -16,10 +16,10 @@ from znoded.access import sasl
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.migrate import link
+from znoded.migrate.convert import tree_digest
 from znoded.migrate.packets import Kind, encode_sasl
 from znoded.migrate.requests import PLACEHOLDER
 from znoded.migrate.state import ZooKeeperState
-from znoded.migrate.verify import tree_digest
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import Phase
 from znoded.tree.zookeeper_password import zookeeper_password
@@ -126,7 +126,7 @@ def test_pings_report_only_sessions_that_were_heard_at_the_cell(cell):
     cell.inform(OLD_SESSION, cxid=0)
     silent, heard = cell.client(), cell.client()
     cell.member.sessions.get(silent.session_id).heard_ms = -1
-    cell.member.sessions.get(OLD).heard_ms = cell.member.monotonic_ms()
+    cell.member.sessions.get(OLD).heard_ms = cell.member.state.monotonic_ms()
     heard.send(ping())
     cell.say(Kind.PING, 7)
     assert [(packet.zxid, packet.data) for packet in cell.packets()] == [
@@ -143,19 +143,19 @@ def test_sessions_are_reported_unasked_within_a_third_of_the_shortest_timeout(ce
 def test_a_txn_that_fits_no_frame_between_members_stays_out_of_the_log(cell, monkeypatch):
     monkeypatch.setattr(link, "COMMAND_BYTES_MOST", 1_000)
     cell.inform(files.create(b"/large", bytes(1_000)))
-    assert (b"/large" in cell.tree.nodes, "which a cell cannot log" in cell.follower.problem) == (False, True)
+    assert (b"/large" in cell.tree.nodes, "which a cluster cannot log" in cell.follower.problem) == (False, True)
 
 
 @pytest.mark.parametrize("payload", [b"", b"[]", b"7", b'{"answers": [""], "report": {"member": 2}}'])
 def test_a_note_of_a_later_version_is_ignored(cell, payload):
-    cell.member.propose(note(0, payload))
+    cell.member.backend.propose([note(0, payload)])
     cell.commit_all()
     assert cell.migration.is_up
 
 
 def test_zookeeper_alone_expires_sessions(cell):
     client = cell.client()
-    assert not cell.member.ends_sessions
+    assert not cell.member.availability.ends_sessions
     cell.inform((Op.CLOSE_SESSION, b""), client.session_id, cxid=0)
     assert (client.is_closed, len(cell.member.sessions)) == (True, 0)
 
@@ -167,7 +167,7 @@ def test_a_silent_leader_costs_the_clients_their_connections_within_half_their_t
     cell.run(3_000)
     assert not client.is_closed
     cell.run(100)
-    assert (client.is_closed, cell.member.turns_clients_away) == (True, True)
+    assert (client.is_closed, cell.member.availability.turns_clients_away) == (True, True)
     assert "silent for 3000 ms" in cell.follower.problem
 
 
@@ -274,7 +274,7 @@ def test_a_snapshot_that_lacks_a_committed_write_is_a_divergence(cell, lost, lat
     cell.snap()
     assert (cell.migration.phase, cell.tree.nodes) == (Phase.DIVERGED, nodes)
     assert b"lost committed writes" in cell.migration.reason
-    assert cell.member.turns_clients_away
+    assert cell.member.availability.turns_clients_away
 
 
 @pytest.mark.parametrize("is_let_in", [True, False])

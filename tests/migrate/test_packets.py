@@ -77,7 +77,7 @@ def test_no_packets_make_a_link_raise(is_up, sent):
     cell.snap() if is_up else cell.greet()
     cell.link.dataReceived(encoded(sent))
     cell.run()
-    assert cell.member.turns_clients_away != cell.migration.is_up
+    assert cell.member.availability.turns_clients_away != cell.migration.is_up
 
 
 @pytest.mark.parametrize(

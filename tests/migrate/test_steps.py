@@ -2,33 +2,32 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
-from io import BytesIO
 
 import pytest
-from twisted.web.test.requesthelper import DummyRequest
 
+from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import i4
 from tests.migrate import files
 from tests.migrate.scripted import CLIENT_PORT, LEADER, Migrating
 from tests.server.harness import get_data, set_data
 from tests.tree.following import EPOCH, OLD
-from znoded.api.backend import Backend
 from znoded.api.errors import ApiError
 from znoded.config import parse
 from znoded.config.schema import MigrateConfig
+from znoded.daemon.native_api import api_backend
 from znoded.jute.ops import Op
+from znoded.migrate.checks import Check
 from znoded.migrate.control import DIGEST_CHECK_S, StepRefused
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.first_start import take_over_zookeeper_data
 from znoded.migrate.packets import Kind
-from znoded.migrate.pages import MigrationPages
+from znoded.migrate.routes import Migration
 from znoded.migrate.snapshot import read_snapshot
 from znoded.migrate.status import GUESSABLE
-from znoded.server.migration import RETREAT_S
+from znoded.tree.migration.board import Board
+from znoded.tree.migration.commands import set_board
 from znoded.tree.migration.state import Phase
-from znoded.tree.reconfig import CONFIG
 from znoded.tree.txn_records import TxnRequest
 from znoded.tree.zookeeper_password import zookeeper_password
 
@@ -79,11 +78,6 @@ def test_status_names_each_step_and_what_blocks_it():
     assert client.password != zookeeper_password(client.session_id)
 
 
-def test_a_session_whose_connection_is_gone_blocks_the_cutover(cell):
-    cell.client().drop()
-    assert status(cell).step == "move"
-
-
 def test_the_cutover_closes_no_connection_and_loses_no_write(cell):
     client = cell.client()
     client.send(set_data(1, b"/a"))
@@ -94,13 +88,26 @@ def test_the_cutover_closes_no_connection_and_loses_no_write(cell):
             cell.answer(files.set_data(b"/a", b"x", 1))
 
     assert cell.step(cell.control.cutover(), write_under_the_marker)["zxid"] == (EPOCH + 64 << 32) + 1
-    assert (client.replies(), client.is_closed, cell.member.ends_sessions) == ([(1, 0), (2, 0)], False, True)
+    assert (client.replies(), client.is_closed, cell.member.availability.ends_sessions) == (
+        [(1, 0), (2, 0)],
+        False,
+        True,
+    )
 
 
 def test_a_cutover_whose_link_is_lost_says_so(cell):
     with pytest.raises(StepRefused, match="the link was lost"):
         cell.step(cell.control.cutover(), lambda: cell.migration.is_holding and cell.hang_up())
     assert cell.migration.phase is Phase.FOLLOWING
+
+
+def test_no_waiver_cuts_over_during_an_undo(cell):
+    cell.replica.propose([set_board(0, Board(1, is_undoing=True))])
+    cell.commit_all()
+    with pytest.raises(StepRefused, match="being undone"):
+        cell.step(cell.control.cutover(waive=set(Check)), cell.answer)
+    cell.step(cell.control.cutover(force=True), cell.answer)
+    assert cell.migration.phase is Phase.OWN
 
 
 def test_a_write_at_zookeeper_after_the_cutover_is_an_alarm_also_in_a_snapshot(own):
@@ -111,14 +118,13 @@ def test_a_write_at_zookeeper_after_the_cutover_is_an_alarm_also_in_a_snapshot(o
     assert (own.snap().migration.stray_writes, b"/stray" in own.tree.nodes) == (2, False)
 
 
-def test_a_digest_that_differs_blocks_the_cutover_and_ends_the_following_if_it_stays(cell):
+def test_a_digest_that_differs_blocks_the_cutover_and_ends_the_following_if_a_write_is_lost(cell):
     assert cell.step(cell.control.verify()).digest == "equal"
     cell.state.nodes[b"/a"] = i4(1) + b"!" + cell.state.nodes[b"/a"][4:]
-    for path in (b"/b", b"/c"):
-        cell.inform(files.create(path))
-        assert "the digest of the tree" in status(cell).blockers[0]
-        cell.clock.advance(DIGEST_CHECK_S)
-        cell.commit_all()
+    cell.inform(files.create(b"/b"))
+    assert "has other data in '/a'" in status(cell).blockers[0]
+    cell.clock.advance(DIGEST_CHECK_S)
+    cell.commit_all()
     assert status(cell).step == "decide"
     with pytest.raises(StepRefused, match="--discard"):
         cell.step(cell.control.follow())
@@ -134,16 +140,6 @@ def test_force_takes_over_without_a_link_but_not_without_a_tree(cell):
     cell.hang_up()
     cell.step(cell.control.cutover(force=True))
     assert cell.tree.orders_writes
-
-
-def test_a_retreat_shows_the_old_addresses_and_makes_clients_reconnect(cell):
-    client = cell.client()
-    cell.step(cell.control.retreat())
-    assert b":2888:3888:participant;old1:2181\n" in cell.tree.nodes[CONFIG]
-    cell.run(int(RETREAT_S * 1000))
-    assert (client.is_closed, status(cell).step) == (True, "retreat")
-    cell.step(cell.control.follow())
-    assert b"old1" not in cell.tree.nodes[CONFIG]
 
 
 def test_client_addresses_that_the_leader_has_named_stay_known(cell):
@@ -199,14 +195,10 @@ def test_a_download_ends_when_the_cell_thaws(own):
     ],
 )
 def test_steps_are_for_operators_and_bad_requests_change_nothing(cell, method, name, body, is_operator, code):
-    def refusal(request):
-        return None if is_operator else request.setResponseCode(401) or b"{}"
-
-    request = DummyRequest([name])
-    request.method, request.content = method, BytesIO(body)
-    request.render(MigrationPages(cell.control, refusal))
-    cell.run(100)
-    assert (request.responseCode, type(json.loads(b"".join(request.written)))) == (code, dict)
+    admin = Admin(Migration(cell.control), settle=lambda: cell.run(100))
+    user = SUPER if is_operator else ""
+    status, answer = admin.json(f"/migration/{name.decode()}", method=method.decode(), body=body, user=user)
+    assert (status, type(answer)) == (code, dict)
     assert cell.migration.phase is Phase.FOLLOWING
 
 
@@ -218,7 +210,7 @@ def test_a_following_member_does_not_import_zookeepers_directory(tmp_path):
 
 
 def test_the_native_api_reads_and_says_why_it_does_not_write(cell):
-    backend = Backend(cell.member, cell.clock)
+    backend = api_backend(cell.member)
     cell.step(backend.fresh())
     with pytest.raises(ApiError) as refused:
         cell.step(backend.write(TxnRequest(0, (), (), ()), ()))

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import json
 from itertools import count
-from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import ensureDeferred
-from twisted.web.resource import Resource
 
-from tests.api.harness import ApiHouse, HttpClient, b64
-from znoded.access.operator import OperatorAccess
-from znoded.admin.login import Login
-from znoded.admin.site import AdminSite
-from znoded.admin.tenant_moves import TenantMoveRoutes
+from tests.admin.harness import Admin
+from tests.api.harness import ApiHouse, b64
 from znoded.api.site import ApiSite
 from znoded.cli.mover import Aborter, Mover, StepRefused
+from znoded.daemon.native_api import api_backend
+from znoded.http.reads import Reads
+from znoded.tenants.routes import Moves
 from znoded.tree.moves.state import Placement, tenant_of
 from znoded.tree.tables import take_everything
 
@@ -33,19 +31,17 @@ class MemoryCell(ApiHouse):
         self._make_routes()
 
     def _make_routes(self) -> None:
-        access, root = OperatorAccess(None, self.member.config.auth), Resource()
-        root.putChild(b"tenant-move", TenantMoveRoutes(self.member, self.clock, access, lambda: self.cell_id))
-        self.admin = AdminSite(root, self.clock, "admin", 48)
-        self.admin.login = Login(self.member.config, access)
+        member = self.member
+        moves = Moves(
+            Reads(member.tree, member.availability, member.gate, self.clock),
+            member.moves,
+            member.backend.propose,
+            lambda: self.cell_id,
+        )
+        self.admin = Admin(moves, config=member.config, clock=self.clock, settle=self.settle)
 
     def post(self, route: str, body: bytes, user: str = SUPER) -> tuple[int, Any]:
-        client = HttpClient(SimpleNamespace(site=self.admin), "127.0.0.1", "127.0.0.1")
-        client.send(f"/tenant-move/{route}", body=body, user=user, headers={"Host": "localhost"})
-        self.settle()
-        head = client.transport.value().partition(b"\r\n\r\n")[0]
-        answer = (int(head.split()[1]), json.loads(client.text())) if b"chunked" in head else client.answer()
-        client.drop()
-        return answer
+        return self.admin.json(f"/tenant-move/{route}", body=body, user=user)
 
     def call(self, route: str, **fields: object) -> Any:
         status, answer = self.post(route, json.dumps(fields).encode())
@@ -73,7 +69,7 @@ class MemoryCell(ApiHouse):
             self.tree.zxid, self.tree.base = zxid, zxid - self.replica.applied_index
             self.cell_id += " restored"
         self._make_routes()
-        self.site = ApiSite(self.member, self.clock)
+        self.site = ApiSite(api_backend(self.member))
         self.site.start()
         self.settle()
 

@@ -92,7 +92,7 @@ def test_the_target_waits_for_a_holder_s_timeout_and_its_lock_delay(source: Memo
     assert ask(neighbour, create(1, b"/other/e", flags=EPHEMERAL), get_data(2, b"/other", True)) == [0, 0]
     source.pass_time(3)
     ask(holder, ping())
-    source.member.sessions.get(holder.session_id).heard_ms = heard_ms = source.member.monotonic_ms()
+    source.member.sessions.get(holder.session_id).heard_ms = heard_ms = source.member.state.monotonic_ms()
     move(source, target, before="drain")
     assert source.call("drain", name="t", move_id=source.placement.move_id)["sessions"] == 2
     assert (holder.is_closed, waiter.is_closed, neighbour.is_closed) == (True, True, False)
@@ -102,7 +102,7 @@ def test_the_target_waits_for_a_holder_s_timeout_and_its_lock_delay(source: Memo
     assert (again.is_closed, again.frames()) == (True, [])  # as in a partition, for its other lock is still there
     assert b"/other/lock" in source.tree.nodes
     report = move(source, target)
-    assert 15_000 <= source.member.monotonic_ms() - heard_ms <= 19_000
+    assert 15_000 <= source.member.state.monotonic_ms() - heard_ms <= 19_000
     assert "waiting for the lock-delay of 1 lock" in report.lines
     assert (events(waiter), reconnected(holder).established()) == ([], 0)
     assert b"/other/e" in source.tree.nodes

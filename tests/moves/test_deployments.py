@@ -16,7 +16,8 @@ from tests.cells.tier import SERVER, Tier, dial, shake
 from tests.cli.running import Znoded, connected
 from tests.pki import Pki
 from tests.server_process import ServerProcess
-from tests.workers.processes import metrics, wait_until
+from tests.support.waiting import wait_until
+from tests.workers.processes import metrics
 
 pytestmark = pytest.mark.slow
 

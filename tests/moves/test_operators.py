@@ -11,7 +11,7 @@ from znoded.cli import mover
 from znoded.cli.mover import MoveFailed
 from znoded.feature_level import Level
 from znoded.migrate.exporter import requirements, why_not_exportable
-from znoded.server.tenant_figures import tenant_figures
+from znoded.tenants.metrics import tenant_metrics
 from znoded.tree.migration.state import Migration
 from znoded.tree.migration.state import Phase as MigrationPhase
 from znoded.tree.moves.state import NEVER_MOVED, Phase
@@ -170,7 +170,11 @@ def test_a_target_restored_from_the_middle_finishes(source, target, backed_up: s
 
 def test_a_metric_counts_unfinished_moves(source: MemoryCell, target: MemoryCell) -> None:
     def moving(cell: MemoryCell) -> list[float]:
-        return [figure.value for figure in tenant_figures(cell.member) if figure.name == "tenants_moving"]
+        return [
+            metric.value
+            for metric in tenant_metrics(cell.member.tree, cell.member.tenancy)
+            if metric.name == "tenants_moving"
+        ]
 
     move(source, target, before="activate")
     assert moving(source) == moving(target) == [1]

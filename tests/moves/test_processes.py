@@ -16,7 +16,8 @@ from tests.moves.cells import Crash, Report, Until
 from tests.proxy_process import ProxyProcess
 from tests.server.tenants import identity
 from tests.server_process import ServerProcess
-from tests.upgrade.test_from_previous_release import dump, wait_until
+from tests.support.waiting import wait_until
+from tests.upgrade.test_from_previous_release import dump
 from znoded.cli.admin_client import admin_client
 from znoded.cli.mover import Mover
 from znoded.cli.tenant_move import AdminCell

@@ -53,17 +53,24 @@ def count_living(room: Room, mutants: list[Mutant], module: list[str]) -> int:
         for mutant in mutants:
             path = copy / room.folder / mutant.file
             source = path.read_text()
-            path.write_text(mutant.made_of(source))
+            rewrite(path, mutant.made_of(source))
             killer = failure(copy, module)
-            path.write_text(source)
+            rewrite(path, source)
             living += not killer
             print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
     return living
 
 
+def rewrite(path: Path, source: str) -> None:
+    """Python would take the old bytecode of a file that has the same size and was written in the same second."""
+    path.write_text(source)
+    for compiled in path.parent.glob(f"__pycache__/{path.stem}.*"):
+        compiled.unlink()
+
+
 def failure(copy: Path, module: list[str]) -> str:
     """What fails first when the module is run on this copy of the code; empty if nothing does."""
-    environment = {**os.environ, "PYTHONPATH": str(copy), "PYTHONDONTWRITEBYTECODE": "1"}
+    environment = {**os.environ, "PYTHONPATH": str(copy), "PYTHONDONTWRITEBYTECODE": ""}
     command = [sys.executable, "-m", *module]
     try:
         ran = subprocess.run(

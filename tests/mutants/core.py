@@ -119,6 +119,22 @@ MUTANTS = [
         "        self._tail.free_to(index)\n        self._commit_is_news = True\n",
         "        self._tail.free_to(index)\n",
     ),
+    Mutant("a-lost-answer-is-not-repeated", "raft.py", " and self.log.committed > committed:", ":"),
+    Mutant(
+        "a-probe-is-taken-for-a-commit-notice",
+        "raft.py",
+        "        self.leader = leader\n        self._acknowledged_index = 0\n",
+        "        self.leader = leader\n",
+    ),
+    Mutant(
+        "a-read-waits-for-a-delayed-notice", "leadership.py", "if member in self._notices_delayed and", "if False and"
+    ),
+    Mutant(
+        "the-notice-of-a-change-is-delayed",
+        "leadership.py",
+        " if self._pending_change <= self._log.applied else ()",
+        "",
+    ),
     Mutant(
         "stale-write-marks-the-log-stable",
         "raft.py",
@@ -475,12 +491,10 @@ MUTANTS = [
     Mutant(
         "entries-behind-a-snapshot-are-acknowledged-with-it",
         "node.py",
-        "if not (snapshot and raft.log.unstable.entries):",
+        "if not (snapshot and unstable.entries):",
         "if True:",
     ),
-    Mutant(
-        "vote-ignores-the-floor", "raft.py", "if (request.last_term, request.last_index) < self.floor:", "if False:"
-    ),
+    Mutant("vote-ignores-the-floor", "raft.py", "< self._floor_for(request.sender):", "< (0, 0):"),
     Mutant("campaign-below-the-floor", "raft.py", "        if self.is_below_floor:\n            return False\n", ""),
     Mutant("floor-excuses-any-lost-tail", "raft.py", " < index <= self.floor.index and", " < index and"),
     Mutant(
@@ -510,7 +524,7 @@ MUTANTS = [
     Mutant(
         "blank-member-takes-entries",
         "raft.py",
-        "if not self.configuration.members or self._was_discarded(",
+        "if not self.configuration.voters or self._was_discarded(",
         "if self._was_discarded(",
     ),
     Mutant(
@@ -522,8 +536,8 @@ MUTANTS = [
     Mutant(
         "commit-is-stored-ahead-of-the-log",
         "node.py",
-        "HardState(raft.term, raft.vote, min(raft.log.committed, log_end[0]))",
-        "HardState(raft.term, raft.vote, raft.log.committed)",
+        "HardState(raft.term, raft.vote, min(log.committed, log_end[0]))",
+        "HardState(raft.term, raft.vote, log.committed)",
     ),
     Mutant(
         "writes-are-reported-out-of-order",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import core, log, repair, tree
+from tests.mutants import core, digests, leases, log, repair, tree, voters
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -33,8 +33,11 @@ LOG = Room(
     ],
 )
 TREE = Room(
-    "znoded/tree", tree.MUTANTS, ["tests/tree/test_apply.py", "tests/tree/test_sessions.py", "tests/tree/test_batch.py"]
+    "znoded/tree",
+    tree.MUTANTS,
+    [f"tests/tree/test_{name}.py" for name in ("migration_txns", "apply", "sessions", "batch")],
 )
+REPLAY = Room("znoded/tree", tree.DEPENDENCES, ["tests/replay"])
 REPAIR = Room(
     "znoded/zab_raft",
     repair.MUTANTS,
@@ -44,4 +47,25 @@ REPAIR = Room(
         "tests/zab_raft/replica/test_repair.py",
     ],
 )
-ROOMS = [CORE, LOG, TREE, REPAIR]
+DIGESTS = Room("znoded", digests.MUTANTS, ["tests/proxy/test_digest.py", "tests/simulation/test_divergence.py"])
+VOTERS = Room(
+    "znoded/zab_raft",
+    voters.MUTANTS,
+    [
+        "tests/zab_raft/peers/test_gate.py",
+        "tests/zab_raft/peers/test_bootstrap.py",
+        "tests/zab_raft/replica/test_standing.py",
+        "tests/zab_raft/replica/test_bindings.py",
+    ],
+)
+LEASES = Room(
+    "znoded",
+    leases.MUTANTS,
+    [
+        "tests/server/test_leases.py",
+        "tests/api/test_pending_expiry.py",
+        "tests/proxy/test_proposals.py",
+        "tests/proxy/test_report_link.py",
+    ],
+)
+ROOMS = [CORE, LOG, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS]

@@ -1,4 +1,4 @@
-"""Which guards keep a session's commands in order, and what the tree would be without each."""
+"""The guards of the tree's order and determinism, and what the tree would be without each."""
 
 from __future__ import annotations
 
@@ -15,4 +15,14 @@ MUTANTS = [
         "sequence == session.sequence + 1",
         "sequence > session.sequence",
     ),
+    Mutant("receipt-outlives-its-session", "migration/pieces.py", "tree.receipts.pop(session_id, None)", "pass"),
+]
+
+#: Each lets something other than the log decide the state.
+DEPENDENCES = [
+    Mutant("expiry-in-set-order", "sessions.py", "sorted(session.ephemerals or ())", "list(session.ephemerals or ())"),
+    Mutant("lock-delay-in-set-order", "lock_delay.py", "origin, _ = min(numbered)", "origin, _ = numbered[0]"),
+    Mutant("options-are-local", "term.py", "tree.options = options", "pass"),
+    Mutant("counter-is-not-stored", "plain_create.py", "dirty.created.add(parent)", "pass"),
+    Mutant("late-session-owns-nothing", "migration/txns.py", "if owner == session_id]", "if False]"),
 ]

@@ -28,9 +28,11 @@ def test_each_pod_is_the_member_that_has_its_name(tmp_path: Path, ordinal: int) 
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).write_text(content)
         (tmp_path / name).chmod(0o550)
-    environment = {"POD_NAME": f"znoded-{ordinal}", "PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}
+    environment = {"POD_NAME": f"znoded-{ordinal}", "POD_NAMESPACE": "infra"}
+    environment["PATH"] = f"{tmp_path}/bin:{os.environ['PATH']}"
     (container,) = stateful_set["template"]["spec"]["containers"]
     arguments = subprocess.check_output(container["command"], env=environment, text=True)
     config = load_toml(arguments.strip().rpartition("--config=")[2])
     assert config.cell.members[config.member].peer == f"znoded-{ordinal}.{stateful_set['serviceName']}:2888"
+    assert config.cell.members[config.member].client == f"znoded-{ordinal}.znoded-peers.infra.svc:2181"
     assert len(config.cell.members) == stateful_set["replicas"]

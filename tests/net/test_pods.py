@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from tests.net.test_listen import needs_ipv6
-from tests.net.twistd import FOREGROUND, TIMEOUT_S, client, command, loopback, running, wait_until
+from tests.net.twistd import FOREGROUND, TIMEOUT_S, client, command, loopback, running
 from tests.server.test_tls import Authority
 from tests.server_process import free_port
+from tests.support.waiting import wait_until
 from znoded.net.reloaded import CHECK_INTERVAL_S
 
 pytestmark = pytest.mark.slow
@@ -127,7 +128,7 @@ def test_renewed_certificates_and_secrets_are_used_on_every_port(pods: Pods) -> 
         pods.publish(number, "127.0.0.1")
         pods.start(number, toml(number))
     pods.write_at(3)
-    wait_until(lambda: is_served_under(old))
+    wait_until(lambda: is_served_under(old), ignoring=OSError)
     new = mount_secret(secret, "new")
     time.sleep(CHECK_INTERVAL_S)
     assert is_served_under(new)
@@ -136,7 +137,7 @@ def test_renewed_certificates_and_secrets_are_used_on_every_port(pods: Pods) -> 
     pods.write_at(3)
     with pytest.raises(ssl.SSLError):
         ask(api_port, old, b"GET")
-    wait_until(lambda: "TLS handshake failed: tlsv1 alert unknown ca" in pods.log(1))
+    wait_until(lambda: "TLS handshake failed: tlsv1 alert unknown ca" in pods.log(1), ignoring=OSError)
 
 
 @contextmanager
@@ -168,11 +169,11 @@ def test_a_cell_forms_with_late_names_and_sidecars_and_follows_a_name_to_ipv6(po
 
     start(1)
     start(2)
-    wait_until(lambda: "the name does not resolve" in pods.log(1))
+    wait_until(lambda: "the name does not resolve" in pods.log(1), ignoring=OSError)
     with sidecar_without_upstream(pods.peer_ports[3]) as accepted:
         for number in NUMBERS:
             pods.publish(number, "127.0.0.1")
-        wait_until(lambda: len(accepted) >= 4)
+        wait_until(lambda: len(accepted) >= 4, ignoring=OSError)
     start(3)
     pods.write_at(3)
     pods.kill(3)

@@ -15,11 +15,12 @@ import pytest
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
-from tests.interop.certificates import make_certificates
 from tests.net.test_listen import needs_ipv6
-from tests.net.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback, running, wait_until, word
+from tests.net.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback, running, word
 from tests.server_process import free_port
+from tests.support.waiting import wait_until
 from znoded.jute.frames import frame
+from znoded.testing.certificates import make_certificates
 
 pytestmark = pytest.mark.slow
 
@@ -70,7 +71,7 @@ def test_a_daemon_is_started_when_twistd_returns(tmp_path: Path, size: int) -> N
         assert "is locked by another process" in second.stderr
     finally:
         os.kill(int((tmp_path / "twistd.pid").read_text()), signal.SIGTERM)
-        wait_until(lambda: not (tmp_path / "twistd.pid").exists())
+        wait_until(lambda: not (tmp_path / "twistd.pid").exists(), ignoring=OSError)
 
 
 @pytest.mark.parametrize("size", [0, 3], ids=["standalone", "new cell"])
@@ -104,7 +105,7 @@ def test_systemd_is_told_of_start_and_stop(tmp_path: Path, size: int, status: st
             assert systemd.recv(1024).decode() == f"READY=1\nSTATUS={status}"
             assert size or word(port, "ruok") == "imok"
             process.send_signal(signal.SIGHUP)
-            wait_until(lambda: "received SIGHUP" in (tmp_path / "out").read_text())
+            wait_until(lambda: "received SIGHUP" in (tmp_path / "out").read_text(), ignoring=OSError)
             process.terminate()
             assert systemd.recv(1024) == b"STOPPING=1"
 
@@ -113,12 +114,12 @@ def test_signals_reopen_and_rotate_the_log_file(tmp_path: Path) -> None:
     log = tmp_path / "z.log"
     argv = command(*FOREGROUND, "--logfile=z.log", *member(free_port()))
     with running(argv, tmp_path, tmp_path / "out") as process:
-        wait_until(lambda: "serves" in log.read_text())
+        wait_until(lambda: "serves" in log.read_text(), ignoring=OSError)
         log.rename(tmp_path / "old.log")
         process.send_signal(signal.SIGHUP)
-        wait_until(lambda: "received SIGHUP" in log.read_text())
+        wait_until(lambda: "received SIGHUP" in log.read_text(), ignoring=OSError)
         process.send_signal(signal.SIGUSR1)
-        wait_until(lambda: "received SIGUSR1" in log.read_text())
+        wait_until(lambda: "received SIGUSR1" in log.read_text(), ignoring=OSError)
         assert "received SIGHUP" in (tmp_path / "z.log.1").read_text()
 
 
@@ -169,7 +170,7 @@ def test_replies_over_tls_come_in_a_record_each(tmp_path: Path, kind: str) -> No
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(made.ca_certificate)
     with running(command(*FOREGROUND, "znoded", "--config=toml", "--admin="), tmp_path, tmp_path / "out"):
-        wait_until(lambda: "serves" in (tmp_path / "out").read_text())
+        wait_until(lambda: "serves" in (tmp_path / "out").read_text(), ignoring=OSError)
         plain = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
         with context.wrap_socket(plain, server_hostname="localhost") as connection:
             connection.sendall(frame(struct.pack(">iqiqi16s", 0, 0, 30_000, 0, 16, b"")))
@@ -187,9 +188,9 @@ def test_as_pid_1_it_restarts_after_a_kill_reaps_orphans_and_ends_on_sigterm(tmp
     orphan = "import os; os.fork() or os._exit(0)"
     argv = [*unshare, *command("--nodaemon", *member(port), prelude=orphan)]
     with running(argv, tmp_path, tmp_path / "out") as process:
-        wait_until(lambda: word(port, "ruok") == "imok")
+        wait_until(lambda: word(port, "ruok") == "imok", ignoring=OSError)
         (pid,) = children_of(process.pid)
-        wait_until(lambda: not children_of(pid))
+        wait_until(lambda: not children_of(pid), ignoring=OSError)
         os.kill(pid, signal.SIGTERM)
         assert process.wait(TIMEOUT_S) == 0
 

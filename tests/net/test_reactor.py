@@ -58,6 +58,21 @@ reactor.call_soon(first)
 reactor.call_soon(lambda: print("second"))
 reactor.run()
 """
+#: A thread that waits for each of its calls: a reactor that sleeps over one never ends.
+FROM_THREAD = """
+import queue, threading
+from znoded.net.reactor import set_up_reactor
+reactor = set_up_reactor()
+done = queue.SimpleQueue()
+def call():
+    for number in range(5000):
+        reactor.callFromThread(done.put, number)
+        done.get()
+    reactor.callFromThread(reactor.stop)
+reactor.callWhenRunning(threading.Thread(target=call).start)
+reactor.run()
+print("ended")
+"""
 #: As `timeout make run` ends it: both pass the signal on.
 TWO_SIGNALS = """
 import signal
@@ -103,3 +118,15 @@ def test_what_a_call_asks_for_soon_comes_behind_the_sockets() -> None:
 @pytest.mark.parametrize("then", ["pass", "raise RuntimeError('planted')"])
 def test_it_neither_sleeps_over_such_a_call_nor_loses_it_to_an_error(then: str) -> None:
     assert printed_by(SOON.format(then=then)) == ["first", "second", "third"]
+
+
+def test_it_never_sleeps_over_a_call_from_a_thread() -> None:
+    assert printed_by(FROM_THREAD) == ["ended"]
+
+
+def test_a_call_from_a_thread_that_comes_during_another_waits_for_the_sockets() -> None:
+    """So the log thread has its next batch before the one that just became durable is applied."""
+    second = "lambda: (print('next'), reactor.crash())"
+    program = SOON.format(then=f"reactor.callFromThread(reactor.callFromThread, {second}); reader.startReading()")
+    printed = printed_by(program.replace("reactor.call_soon(reactor.crash)", "pass"))
+    assert printed[:6] == ["first", "second", "read", "third", "read", "next"]

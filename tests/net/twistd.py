@@ -6,9 +6,8 @@ import os
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -40,16 +39,6 @@ def running(argv: Sequence[str], folder: Path, output: Path, **options: Any) -> 
             process.kill()
             print(output.read_text())
     assert "Traceback" not in output.read_text()
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline_s:
-        with suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.05)
-    raise TimeoutError
 
 
 def word(port: int, text: str, host: str = "127.0.0.1") -> str:

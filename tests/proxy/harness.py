@@ -11,11 +11,12 @@ from twisted.internet.testing import MemoryReactorClock
 from tests.server.harness import Client, HandReplica, Transport, ping
 from znoded.config import parse
 from znoded.config.proxy_file import load_proxy
+from znoded.daemon.member import assemble_member
+from znoded.daemon.proxy import assemble_proxy
+from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.link import Route
-from znoded.proxy.proxy import Proxy
 from znoded.proxy.upstream import Upstream
-from znoded.server.feed.listener import proxy_acceptor
-from znoded.server.member import Member
+from znoded.zab_raft.peers.wire import FrameKind
 
 STEP_S = 0.025
 
@@ -30,7 +31,7 @@ class Log(HandReplica):
         self._reactor.callLater(0, then, self.has_leader)
 
     def tell_leader(self, payload):
-        self.machine.told(payload)
+        self.bus.deliver(1, FrameKind.TELL, payload)
 
 
 class Pipe:
@@ -65,7 +66,8 @@ class Pipe:
 class Site:
     """What `Client` takes for a house."""
 
-    def __init__(self, net, front_end):
+    def __init__(self, net, front_end, proxy=None):
+        self.proxy = proxy
         self.net, self.clock, self.member = net, net.clock, front_end
 
     def client(self, timeout_ms=30_000):
@@ -92,11 +94,11 @@ class Net:
         self.fatal = []
 
     def server(self, *addresses, cluster_id=Log.cluster_id, **keys):
-        member = Member(parse({"proxy": {"listen": "tcp:2889"}}, keys), self.clock, Log)
-        member.replica.cluster_id = cluster_id
+        member = assemble_member(parse({"proxy": {"listen": "tcp:2889"}}, keys), self.clock, Log)
+        member.backend.cluster_id = cluster_id
         member.start()
-        member.replica.commit()
-        self.logs.append(member.replica)
+        member.backend.commit()
+        self.logs.append(member.backend)
         self.listening |= dict.fromkeys(addresses, member)
         return Site(self, member)
 
@@ -104,11 +106,12 @@ class Net:
         """It tries the addresses in their order."""
         keys |= {"proxy.upstream": list(upstream), "proxy.listen": "tcp:2889"}
         config, own_keys, _ = load_proxy(None, keys)
-        proxy = Proxy(config, self.clock, own_keys, Route(self._connect), self._upstream)
+        parts = assemble_proxy(config, self.clock, own_keys, Route(self._connect), self._upstream)
+        proxy = parts.front_end
         self.listening[at] = proxy
         proxy.start()
         self.wait(0.2)
-        return Site(self, proxy)
+        return Site(self, proxy, parts)
 
     def _upstream(self, config, reactor, front, _on_fatal, route):
         return Upstream(config, reactor, front, self.fatal.append, route, shuffle=lambda _order: None)
@@ -122,7 +125,7 @@ class Net:
         return succeed(self.pipes[-1].proxy_end)
 
     def pipe_of(self, site):
-        (pipe,) = (each for each in self.pipes if each.proxy_end is site.member.upstream._link)
+        (pipe,) = (each for each in self.pipes if each.proxy_end is site.member.backend._link)
         return pipe
 
     def settle(self, commits=True):

@@ -12,10 +12,10 @@ from znoded.config.inherited import INHERITED
 from znoded.config.proxy_file import load_proxy
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, Reader
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.backlog import Backlog
+from znoded.proxy.feed.wire import UNKNOWN, Kind, Position
 from znoded.proxy.proposals import Proposals
-from znoded.server.feed import wire
-from znoded.server.feed.backlog import Backlog
-from znoded.server.feed.wire import UNKNOWN, Kind, Position
 from znoded.tree.commands import encode_command
 
 

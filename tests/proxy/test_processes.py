@@ -15,8 +15,9 @@ from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
 from tests.proxy_process import ProxyProcess
 from tests.server.tenants import identity
-from tests.server.test_tenants_in_a_cluster import is_watch_refused, until
+from tests.server.test_tenants_in_a_cluster import is_watch_refused
 from tests.server_process import TWISTD, ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.command import main
 
 pytestmark = pytest.mark.slow
@@ -39,7 +40,7 @@ def upstream_of(proxy, cell):
 def refusal_of(proxy, text):
     """It runs, logs why it has no upstream, and is not ready."""
     proxy.launch()
-    until(lambda: text in proxy.log_path.read_text())
+    wait_until(lambda: text in proxy.log_path.read_text())
     assert not proxy.serves()
     assert proxy.stop() == -signal.SIGTERM
     assert "Traceback" not in proxy.log_path.read_text()
@@ -110,7 +111,7 @@ def test_tenants_hold_across_proxies(tmp_path):
         Znoded(one.address).ok(*arguments, stdin=json.dumps(policy).encode())
         with connected(one.address, **app) as first, connected(two.address, **app) as second:
             first.exists("/t/watched", watch=lambda _event: None)
-            until(lambda: is_watch_refused(second, "/t/other"))
+            wait_until(lambda: is_watch_refused(second, "/t/other"))
             first.create("/t/a/b", makepath=True)
             with pytest.raises(QuotaExceededError):
                 second.create("/t/c")
@@ -141,7 +142,7 @@ def test_a_proxys_certificate_must_be_listed(tmp_path):
 
     with CellProcesses(tmp_path, lambda _number: tls(1) + '[proxy]\nhosts = ["proxy.invalid"]\n', size=2) as cell:
         refusal_of(ProxyProcess(tmp_path / "other", cell.peer_addresses, tls(3)), "is for billing.invalid; list")
-        refusal_of(ProxyProcess(tmp_path / "plain", cell.peer_addresses), "do both ends have [cell.tls]")
+        refusal_of(ProxyProcess(tmp_path / "plain", cell.peer_addresses), "do both ends have [cluster.tls]")
         with ProxyProcess(tmp_path / "proxy", cell.peer_addresses, tls(2)) as proxy, connected(proxy.address) as client:
             assert client.create("/a") == "/a"
 
@@ -151,7 +152,7 @@ def test_a_proxy_waits_for_an_upstream_that_starts_after_it(tmp_path):
     proxy = ProxyProcess(tmp_path / "proxy", upstream)
     proxy.launch()
     try:
-        until(lambda: "Connection was refused" in proxy.log_path.read_text())
+        wait_until(lambda: "Connection was refused" in proxy.log_path.read_text())
         with server:
             proxy.wait_until_it_serves()
             assert proxy.mode() == "observer"
@@ -162,7 +163,7 @@ def test_a_proxy_waits_for_an_upstream_that_starts_after_it(tmp_path):
 def test_a_client_port_given_as_upstream_is_named_as_the_mistake(tmp_path):
     with ServerProcess(tmp_path) as server:
         refusal_of(ProxyProcess(tmp_path / "proxy", [server.address]), "is this a peer port")
-        until(lambda: "was given this client port as a peer address" in server.log_path.read_text())
+        wait_until(lambda: "was given this client port as a peer address" in server.log_path.read_text())
 
 
 @pytest.mark.parametrize(

@@ -7,12 +7,13 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.api.harness import HttpClient
 from tests.server.harness import create, get_data
-from tests.server.test_figures import auth
+from tests.server.test_client_metrics import auth
 from znoded.api.site import ApiSite
 from znoded.config.schema import MIB
+from znoded.daemon.native_api import api_backend
 from znoded.jute.errors import ErrorCode
-from znoded.server.feed import wire
-from znoded.server.feed.wire import Kind
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind
 from znoded.tree.acl import digest_id
 from znoded.tree.commands import encode_command
 
@@ -23,10 +24,10 @@ CLUSTER = {"cell.members": {"1": {"peer": "127.0.0.1:2888"}}}
 def restart(net, server, proxy, **keys):
     """As in a rolling restart: the proxy goes on from the same log position, at a member with other settings."""
     config = net.server(**keys).member.config
-    server.member.config = config
+    server.member.state.config = config
     net.pipe_of(proxy).lose()
     net.wait(0.3)
-    assert proxy.member.upstream.snapshots == 1
+    assert proxy.member.backend.snapshots == 1
 
 
 def test_a_proxy_with_a_long_tick_reports_in_time_for_the_shortest_session(net):
@@ -39,7 +40,7 @@ def test_a_proxy_with_a_long_tick_reports_in_time_for_the_shortest_session(net):
 
 def test_reports_keep_up_with_a_tick_that_became_shorter(net):
     server = net.server(A, tick_ms=200)
-    server.member.config = net.server(tick_ms=20_000).member.config
+    server.member.state.config = net.server(tick_ms=20_000).member.config
     proxy = net.proxy(A)
     restart(net, server, proxy, tick_ms=200)
     client = proxy.client(400)
@@ -66,12 +67,12 @@ def test_a_proxy_takes_no_larger_request_than_its_cluster(net):
 
 def test_a_member_takes_no_command_that_the_other_members_could_not_receive(net):
     server, proxy = net.server(A), net.proxy(A)
-    server.member.config = net.server(**CLUSTER).member.config
-    pipe, zxid = net.pipe_of(proxy), server.member.zxid
+    server.member.state.config = net.server(**CLUSTER).member.config
+    pipe, zxid = net.pipe_of(proxy), server.member.state.zxid
     command = encode_command(0, 1, 1, 1, 1, b"", bytes(16 * MIB))
     pipe.upstream_end.dataReceived(wire.encode_list(Kind.PROPOSE, [command]))
     net.settle()
-    assert (pipe.is_lost, server.member.zxid) == (True, zxid)
+    assert (pipe.is_lost, server.member.state.zxid) == (True, zxid)
 
 
 @pytest.mark.parametrize(
@@ -98,7 +99,7 @@ def test_rights_that_the_cluster_withdraws_end_at_each_proxy_of_a_chain(net, bef
 
 def test_they_end_for_streams_of_the_native_api_too(net):
     server, proxy = net.server(A, **{"auth.skip_acl": True}), net.proxy(A)
-    proxy.site = ApiSite(proxy.member, net.clock)
+    proxy.site = ApiSite(api_backend(proxy.member))
     proxy.site.start()
     watcher = HttpClient(proxy, "192.0.2.7", "192.0.2.1")
     watcher.send("watch?key=/a")
@@ -107,3 +108,13 @@ def test_they_end_for_streams_of_the_native_api_too(net):
     restart(net, server, proxy)
     net.wait(1.5)
     assert b"access settings have changed" in watcher.transport.value()
+
+
+@pytest.mark.parametrize(("keys", "count"), [({"auth.skip_acl": True}, 1), ({}, 0)])
+def test_a_laxer_proxy_says_so_once_at_both_ends(net, keys, count):
+    with capturedLogs() as events:
+        net.server(A)
+        net.proxy(A, **keys)
+        net.wait(5)
+    lines = [line.partition("is laxer than ")[2] for line in map(formatEvent, events) if "laxer" in line]
+    assert lines == ["its upstream in: auth.skip_acl", "this server in: auth.skip_acl"] * count

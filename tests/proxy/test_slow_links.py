@@ -79,7 +79,7 @@ def test_a_large_write_gets_through(net, link, is_from_proxy):
     link.step_bytes = 10_000  # 400 kB/s
     net.wait(0.1)
     site.ask(client, create(1, b"/a", bytes(MB)))
-    wait_until(net, lambda: b"/a" in proxy.member.tree.nodes and not proxy.member.upstream.fault)
+    wait_until(net, lambda: b"/a" in proxy.member.tree.nodes and not proxy.member.backend.fault)
 
 
 def test_after_a_quiet_time_an_upstream_that_hangs_is_replaced_as_fast_as_ever(net, link):
@@ -89,7 +89,7 @@ def test_after_a_quiet_time_an_upstream_that_hangs_is_replaced_as_fast_as_ever(n
     server.ask(server.client(), create(1, b"/a", bytes(MB)))
     wait_until(net, lambda: b"/a" in proxy.member.tree.nodes)
     net.wait(5)
-    upstream = proxy.member.upstream
+    upstream = proxy.member.backend
     for _ in range(2):
         changes, net.pipe_of(proxy).step_bytes = upstream.changes, 0
         net.wait(1.7)
@@ -101,7 +101,7 @@ def test_a_snapshot_gets_through(net, link):
     server.ask(server.client(), create(1, b"/a", bytes(MB // 2)))
     link.step_bytes = 2_000
     proxy = net.proxy(A, B).member
-    wait_until(net, lambda: proxy.serving)
+    wait_until(net, lambda: proxy.availability.serving)
 
 
 def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
@@ -111,4 +111,4 @@ def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
         assert server.ask(client, request(xid, b"/a", bytes([xid]) * 44 * MB)) == [(xid, 0)]
     link.step_bytes = 1000 * MB
     proxy = net.proxy(A).member
-    assert (proxy.serving, server.member.feed.snapshot_count) == (True, 1)
+    assert (proxy.availability.serving, server.member.feed.snapshot_count) == (True, 1)

@@ -36,12 +36,12 @@ def test_the_leader_hears_of_resumes_at_the_end_of_a_chain_before_their_attaches
 
 def test_an_upstream_that_is_slow_in_a_storm_is_kept_while_it_sends_commands(net):
     server, proxy = net.server(A, B), net.proxy(A, B)
-    writer, client, log = server.client(), proxy.client(), server.member.replica
-    proxy.member.has_storm = True
-    log.confirm_reads = lambda then: net.clock.callLater(2, then, True)
+    writer, client, log = server.client(), proxy.client(), server.member.backend
+    proxy.member.availability.has_storm = True
+    log.confirm_reads = server.member.feed.confirm_reports = lambda then: net.clock.callLater(2, then, True)
     net.wait(5, lambda: writer.send(set_data(1, b"/")))
-    assert proxy.member.upstream.reaches_leader
-    assert (proxy.member.upstream.changes, client.is_closed) == (0, False)
-    log.confirm_reads = lambda _then: None
+    assert proxy.member.backend.reaches_leader
+    assert (proxy.member.backend.changes, client.is_closed) == (0, False)
+    log.confirm_reads = server.member.feed.confirm_reports = lambda _then: None
     net.wait(3.5)
-    assert not proxy.member.upstream.reaches_leader
+    assert not proxy.member.backend.reaches_leader

@@ -6,8 +6,8 @@ from tests.server.harness import Client, create, get_data, set_data
 from tests.tree.test_checkpoint_tables import state
 from znoded.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode
-from znoded.server.feed import wire
-from znoded.server.feed.wire import Kind
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind
 from znoded.tree import proposals
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
@@ -46,7 +46,7 @@ def test_a_read_waits_for_what_was_committed_before_it(net):
 def test_one_confirmation_serves_all_reads_that_wait(net):
     server, proxy = net.server(A), net.proxy(A)
     clients = [proxy.client() for _ in range(10)]
-    log, asked = server.member.replica, []
+    log, asked = server.member.backend, []
     confirm = log.confirm_reads
     log.confirm_reads = lambda then: (asked.append(then), confirm(then))
     for client in clients:
@@ -67,23 +67,23 @@ def test_clients_do_not_notice_a_change_of_upstream(net, hangs, is_committed):
     client.send(set_data(3, b"/a"), create(4, b"/b"), get_data(5, b"/b"))
     newcomer.shake()
     net.settle(commits=is_committed)
-    server.member.replica.collected.clear()
+    server.member.backend.collected.clear()
     if not hangs:
         pipe.lose()
     net.wait(2)
     assert client.replies() == [(-1, CHANGED), (3, 0), (4, 0), (5, 0)]
     assert newcomer.established()
-    upstream = proxy.member.upstream
+    upstream = proxy.member.backend
     assert (upstream.address, upstream.changes, upstream.snapshots, upstream.outstanding) == (B, 1, 1, 0)
     assert len(server.member.tree.sessions) == 2 + is_committed  # one whose id never arrived is left to expire
 
 
 def test_an_address_that_led_to_a_server_without_a_leader_is_dialled_anew(net):
-    net.server(A).member.replica.has_leader = False
+    net.server(A).member.backend.has_leader = False
     proxy = net.proxy(A)
     net.server(A)  # as when a balancer has taken the first one out
     net.wait(6)
-    assert proxy.member.serving
+    assert proxy.member.availability.serving
 
 
 def test_pings_are_answered_at_the_proxy_and_keep_the_session(net):
@@ -106,7 +106,7 @@ def test_a_proxy_that_is_cut_off_sends_clients_away_in_time(net, reads):
     again.shake(short.session_id, short.password)
     net.settle()
     assert again.established()
-    assert "a:1: Connection was refused" in proxy.member.upstream.fault
+    assert "a:1: Connection was refused" in proxy.member.backend.fault
 
 
 def test_a_proxy_that_lags_sends_clients_away_and_takes_them_back_later(net):
@@ -120,7 +120,7 @@ def test_a_proxy_that_lags_sends_clients_away_and_takes_them_back_later(net):
     first_frame = 4 + int.from_bytes(delayed[:4])
     pipe.proxy_end.dataReceived(delayed[:first_frame])
     pipe.upstream_end.transport.write(delayed[first_frame:])
-    assert "proxy.max_lag_ms" in proxy.member.upstream.fault
+    assert "proxy.max_lag_ms" in proxy.member.backend.fault
     net.wait(0.5)
     assert client.is_closed
     pipe.is_held = False
@@ -137,26 +137,40 @@ def test_a_slow_proxy_is_dropped_and_comes_back_with_a_snapshot(net):
     for xid in range(2, 20):
         assert server.ask(writer, set_data(xid, b"/a", bytes(1_000_000))) == [(xid, 0)]
     net.wait(0.5)
-    assert (server.member.feed.dropped_count, proxy.member.upstream.snapshots, client.is_closed) == (1, 2, True)
+    assert (server.member.feed.dropped_count, proxy.member.backend.snapshots, client.is_closed) == (1, 2, True)
     assert proxy.member.tree.nodes == server.member.tree.nodes
     assert client.session_id in server.member.tree.sessions
 
 
-def test_writes_wait_while_the_upstreams_disk_is_full_and_later_ones_are_refused(net):
+@pytest.mark.parametrize("hops", [1, 2])
+def test_on_a_full_disk_a_write_under_way_is_made_and_the_next_is_refused(net, hops):
+    server, proxy = net.server(A), net.proxy(A, at=B)
+    if hops == 2:
+        proxy = net.proxy(B)
+    client = proxy.client()
+    server.member.backend.writable = False
+    assert proxy.ask(client, create(1, b"/a")) == [(1, 0)]
+    assert proxy.ask(client, create(3, b"/b"), get_data(4, b"/")) == [(3, ErrorCode.SYSTEM_ERROR), (4, 0)]
+    assert b"/b" not in server.member.tree.nodes
+    server.member.backend.writable = True
+    net.wait(1)
+    assert proxy.ask(client, create(5, b"/b")) == [(5, 0)]
+
+
+def test_writes_wait_while_too_much_waits_for_the_upstreams_disk(net):
     server, proxy = net.server(A), net.proxy(A)
-    first, second = proxy.client(), proxy.client()
-    server.member.replica.writable = False
-    assert proxy.ask(first, create(1, b"/a")) == []
+    client, log = proxy.client(), server.member.backend
+    log.writable, log.propose_accepted = False, log.propose
+    assert proxy.ask(client, create(1, b"/a")) == []
+    log.writable = True
     net.wait(0.5)
-    assert proxy.ask(second, create(1, b"/b"), get_data(2, b"/")) == [(1, ErrorCode.SYSTEM_ERROR), (2, 0)]
-    server.member.replica.writable = True
-    net.wait(0.5)
-    assert first.replies() == [(1, 0)]
+    assert client.replies() == [(1, 0)]
 
 
 def test_a_resume_does_not_wait_behind_writes_for_a_full_disk(net):
     server, proxy = net.server(A), net.proxy(A)
-    writer, reader, log = proxy.client(), proxy.client(), server.member.replica
+    writer, reader, log = proxy.client(), proxy.client(), server.member.backend
+    log.propose_accepted = log.propose
     log.writable, log.propose_attach = False, lambda command: log.collected.append(command) or True
     assert proxy.ask(writer, create(1, b"/a")) == []
     again = Client(proxy, "127.0.0.1")
@@ -174,10 +188,10 @@ def test_a_proxy_follows_another_cluster_only_with_a_majority_of_its_addresses(n
     net.pipe_of(proxy).lose()
     net.wait(3)
     assert b"/old" in proxy.member.tree.nodes
-    assert "it belongs to cluster 2222" in proxy.member.upstream.fault
+    assert "it belongs to cluster 2222" in proxy.member.backend.fault
     net.listening[C] = new.member
     net.wait(3)
-    assert (proxy.member.upstream.cluster_id, proxy.member.tree.nodes) == ("22" * 16, new.member.tree.nodes)
+    assert (proxy.member.backend.cluster_id, proxy.member.tree.nodes) == ("22" * 16, new.member.tree.nodes)
 
 
 @pytest.mark.parametrize("paths", [[], [b"/x"], [b"/x", b"/y"]])
@@ -225,17 +239,17 @@ def test_a_command_of_a_later_version_ends_the_proxy(net):
 )
 def test_a_proxy_cannot_propose_what_members_decide(net, kind, command):
     server, proxy = net.server(A), net.proxy(A)
-    pipe, zxid = net.pipe_of(proxy), server.member.zxid
+    pipe, zxid = net.pipe_of(proxy), server.member.state.zxid
     pipe.upstream_end.dataReceived(wire.encode_list(kind, [command]))
     net.settle()
-    assert (pipe.is_lost, server.member.zxid) == (True, zxid)
+    assert (pipe.is_lost, server.member.state.zxid) == (True, zxid)
 
 
 def test_the_time_of_a_write_is_the_members(net, monkeypatch):
     server, proxy = net.server(A), net.proxy(A)
     client = proxy.client()
     monkeypatch.setattr("znoded.server.pipeline.wall_ms", lambda: 5)
-    monkeypatch.setattr("znoded.server.feed.downstream.wall_ms", lambda: 7)
+    monkeypatch.setattr("znoded.proxy.feed.downstream.wall_ms", lambda: 7)
     proxy.ask(client, create(1, b"/a"))
     assert server.member.tree.time_ms == 7
 
@@ -251,8 +265,8 @@ def test_settings_are_inherited_unless_the_proxy_has_its_own(net):
 def test_a_proxy_that_cannot_check_a_required_login_serves_nobody(net):
     net.server(A, **{"auth.require": ["sasl"], "auth.sasl_users": {"app": "secret"}})
     proxy = net.proxy(A).member
-    assert not proxy.serving
-    assert "auth.require: no client could log in" in proxy.upstream.fault
+    assert not proxy.availability.serving
+    assert "auth.require: no client could log in" in proxy.backend.fault
 
 
 def test_the_clusters_limit_of_sessions_holds_at_a_proxy_with_a_higher_one(net):
@@ -262,4 +276,4 @@ def test_the_clusters_limit_of_sessions_holds_at_a_proxy_with_a_higher_one(net):
     second = Client(proxy, "127.0.0.1")
     second.shake()
     net.settle()
-    assert (second.is_closed, second.frames(), proxy.member.outstanding) == (True, [], 0)
+    assert (second.is_closed, second.frames(), proxy.member.backend.outstanding) == (True, [], 0)

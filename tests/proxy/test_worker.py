@@ -3,23 +3,38 @@
 from types import SimpleNamespace
 
 from tests.proxy.harness import Site
+from znoded.daemon.front_end import Hosting
+from znoded.daemon.worker import PARENT, assemble_worker
+from znoded.server.listeners import Listeners
 from znoded.tree.migration.commands import LINK, LINK_COUNT_BITS, begin, of_link
 from znoded.tree.migration.state import Phase
-from znoded.workers.worker import PARENT, Worker
 
 
 def test_a_worker_gives_its_clients_to_the_parent_when_the_cluster_follows_zookeeper_again(net):
     parent = net.server(PARENT)
     member, feed = parent.member, SimpleNamespace(connect=net._connect, catch_up=lambda _applied_index: None)
-    worker = Worker(member.config, net.clock, feed, relay=None)
+    worker = assemble_worker(member.config, net.clock, feed, None, Hosting(Listeners(net.clock))).front_end
     worker.start()
     net.wait(0.2)
     at_parent, at_worker = parent.client(), Site(net, worker).client()
 
-    member.propose(begin(0, Phase.FROZEN, member.tree.term))
+    member.backend.propose([begin(0, Phase.FROZEN, member.tree.term)])
     net.wait_pinging(3, at_parent, at_worker)
     assert (worker.tree.migration.phase, at_worker.is_closed) == (Phase.FROZEN, False)
-    member.propose(of_link(LINK, member.tree.term << LINK_COUNT_BITS | 1, generation=member.tree.migration.generation))
+    member.backend.propose(
+        [of_link(LINK, member.tree.term << LINK_COUNT_BITS | 1, generation=member.tree.migration.generation)]
+    )
     net.wait_pinging(3, at_parent, at_worker)
-    assert (worker.follows, at_parent.is_closed, at_worker.is_closed) == (True, False, True)
+    assert (worker.availability.follows, at_parent.is_closed, at_worker.is_closed) == (True, False, True)
     assert at_worker.session_id in member.tree.sessions
+
+
+def test_only_a_member_and_its_workers_have_an_operator_token(net):
+    def token_dirs(parent):
+        worker = assemble_worker(parent.config, net.clock, feed, None, Hosting(Listeners(net.clock))).front_end
+        return {parent.state.token_dir, worker.state.token_dir}
+
+    feed = SimpleNamespace(connect=net._connect)
+    member = net.server(PARENT, "member:2889").member
+    assert token_dirs(member) == {member.config.data_dir}
+    assert token_dirs(net.proxy("member:2889").member) == {None}

@@ -52,7 +52,7 @@ class Proxy:
     def __exit__(self, *_: object) -> None:
         self._is_cut = True
         self._goes.set()
-        self._listener.close()
+        self._sockets.append(self._listener)  # only a shutdown wakes the thread that accepts
         self._close_all()
 
     def _close_all(self) -> None:

@@ -10,7 +10,7 @@ from kazoo.client import KazooClient
 
 from tests.recipes.conftest import TIMEOUT_S, Connect
 from tests.recipes.proxy import Proxy
-from tests.recipes.waiting import InThread, eventually
+from tests.support.waiting import InThread, wait_until
 from znoded.recipes import FencedLock, FencedReadLock, FencedWriteLock
 
 Acquire = Callable[[KazooClient, str], Callable[[], object]]
@@ -35,7 +35,7 @@ def curator(client: KazooClient, path: str) -> Callable[[], object]:
     client.ensure_path(path)
     node = client.create(f"{path}/_c_6f0e4a8e-2bb9-4a51-9d1c-0f2e2ad2a1f7-lock-", ephemeral=True, sequence=True)
     own = node.rpartition("/")[2]
-    eventually(lambda: min(client.get_children(path), key=lambda name: name.rpartition("lock-")[2]) == own)
+    wait_until(lambda: min(client.get_children(path), key=lambda name: name.rpartition("lock-")[2]) == own)
     return lambda: client.delete(node)
 
 
@@ -66,7 +66,7 @@ def test_one_keeps_out_the_other(connect: Connect, path: str, first: Acquire, se
     release = first(holder, path)
     before = len(holder.get_children(path))
     waiting = InThread(lambda: second(waiter, path))
-    eventually(lambda: len(holder.get_children(path)) > before or waiting.is_done)
+    wait_until(lambda: len(holder.get_children(path)) > before or waiting.is_done)
     third = FencedLock(holder, path).try_acquire()
     assert third is None
     assert not waiting.is_done
@@ -95,11 +95,11 @@ def test_a_mixed_queue_moves_on(connect: Connect, path: str) -> None:
         before = len(observer.get_children(path))
         client = connect()
         waiting.append(InThread(lambda kind=kind, client=client: kind(client, path)()))
-        eventually(lambda before=before: len(observer.get_children(path)) > before)
+        wait_until(lambda before=before: len(observer.get_children(path)) > before)
     release()
     for each in waiting:
         each.result()
-    eventually(lambda: not observer.get_children(path))
+    wait_until(lambda: not observer.get_children(path))
 
 
 def test_a_waiter_of_kazoos_does_not_take_what_a_lock_delay_keeps_of_its_old_session_for_the_lock(
@@ -111,13 +111,13 @@ def test_a_waiter_of_kazoos_does_not_take_what_a_lock_delay_keeps_of_its_old_ses
     first.acquire()
     waiter = connect(proxy.address, TIMEOUT_S)
     waiting = InThread(waiter.Lock(path).acquire)
-    eventually(lambda: len(client.get_children(path)) == 2)
+    wait_until(lambda: len(client.get_children(path)) == 2)
     proxy.stall()
     first.release()  # the waiter has the lock, does not know it, and its session expires
-    eventually(lambda: client.get_children(path)[0].startswith("kept-"))
+    wait_until(lambda: client.get_children(path)[0].startswith("kept-"))
     proxy.cut()
     proxy.mend()
-    eventually(lambda: len(client.get_children(path)) == 2)
+    wait_until(lambda: len(client.get_children(path)) == 2)
     assert not waiting.is_done
     assert waiting.result()
     [node] = client.get_children(path)

@@ -8,7 +8,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.recipes.conftest import Connect
-from tests.recipes.waiting import PATIENCE_S, InThread, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import AcquireCancelled, FencedElection, Leader, Lease
 
 
@@ -18,14 +18,14 @@ def test_leaders_follow_each_other_with_growing_epochs(connect: Connect, path: s
 
     def lead(lease: Lease) -> str:
         epochs.append(lease.token)
-        resign.wait(PATIENCE_S)
+        resign.wait(WAIT_TIMEOUT_S)
         return "done"
 
     observer = FencedElection(connect(), path)
     assert observer.leader() is None
     first, second = (FencedElection(connect(), path, name) for name in ("first", "second"))
     leading = InThread(lambda: first.run(lead))
-    eventually(lambda: epochs)
+    wait_until(lambda: epochs)
     following = InThread(lambda: second.run(lead))
     assert observer.leader() == Leader("first", epochs[0])
     resign.set()
@@ -49,7 +49,7 @@ def test_a_campaign_is_cancelled(connect: Connect, path: str) -> None:
     with FencedElection(connect(), path, "leader").campaign() as lease:
         election = FencedElection(connect(), path)
         running = InThread(lambda: election.run(lambda lease: pytest.fail("never elected")))
-        eventually(lambda: len(connect().get_children(path)) == 4)
+        wait_until(lambda: len(connect().get_children(path)) == 4)
         election.cancel()
         assert running.result() is None
         assert election.leader() == Leader("leader", lease.token)
@@ -98,11 +98,11 @@ def test_an_election_that_only_observes_is_elected_and_does_not_act(
     caplog.set_level("INFO", "znoded.recipes")
     election = FencedElection(connect(), path, "shadow")
     observing = InThread(lambda: election.run(lambda lease: pytest.fail("it acted"), observe_only=True))
-    eventually(lambda: election.leader())
+    wait_until(lambda: election.leader())
     leader = election.leader()
     assert leader is not None
     assert leader.identifier == "shadow"
-    eventually(lambda: f"shadow would lead with epoch {leader.epoch}" in caplog.text)
+    wait_until(lambda: f"shadow would lead with epoch {leader.epoch}" in caplog.text)
     election.cancel()
     assert observing.result() is None
     assert election.leader() is None

@@ -14,8 +14,8 @@ from kazoo.security import make_acl
 
 from tests.recipes.conftest import QUICK_RETRY, TIMEOUT_S, Connect
 from tests.recipes.proxy import Proxy
-from tests.recipes.waiting import PATIENCE_S, InThread, eventually
 from tests.server_process import free_port
+from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.jute.ops import Op
 from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedLock, SessionTimeoutUnknown, Standing, session
 from znoded.recipes.removal import remove_in_background
@@ -63,7 +63,7 @@ def test_waiters_get_the_lock_in_the_order_of_their_arrival(connect: Connect, pa
 
     for number in range(4):
         threads.append(InThread(partial(work, number)))
-        eventually(lambda number=number: len(queue_of(holder, path)) == 2 * (number + 2))
+        wait_until(lambda number=number: len(queue_of(holder, path)) == 2 * (number + 2))
     assert FencedLock(holder, path).contenders() == ["first", "waiter-0", "waiter-1", "waiter-2", "waiter-3"]
     lease.release()
     for thread in threads:
@@ -96,7 +96,7 @@ def test_a_cancelled_acquire_leaves_nothing_behind(connect: Connect, path: str) 
     lock = FencedLock(second, path)
     with FencedLock(first, path).acquire():
         waiting = InThread(lock.acquire)
-        eventually(lambda: len(queue_of(first, path)) == 4)
+        wait_until(lambda: len(queue_of(first, path)) == 4)
         lock.cancel()
         with pytest.raises(AcquireCancelled):
             waiting.result()
@@ -120,7 +120,7 @@ def test_a_create_whose_answer_nobody_waits_for_leaves_nothing_behind(
         waiting.result()
     proxy.mend()
     with FencedLock(client, path).acquire(timeout_s=1.0):
-        eventually(lambda: len(queue_of(client, path)) == 2)
+        wait_until(lambda: len(queue_of(client, path)) == 2)
 
 
 def test_a_create_whose_answer_is_lost_is_found_again(
@@ -142,7 +142,7 @@ def test_a_release_whose_answer_is_lost_is_done(connect: Connect, client: KazooC
     proxy.lose_answer_to(Op.MULTI)
     lease.release()
     lease.release()
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
 
 
 def test_a_release_without_a_connection_is_done_when_there_is_one(
@@ -153,7 +153,7 @@ def test_a_release_without_a_connection_is_done_when_there_is_one(
     lease.release()
     assert lease.standing is Standing.LOST
     proxy.mend()
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
 
 
 def test_a_waiter_keeps_its_place_across_a_lost_connection(
@@ -161,7 +161,7 @@ def test_a_waiter_keeps_its_place_across_a_lost_connection(
 ) -> None:
     first = FencedLock(client, path).acquire()
     waiting = InThread(FencedLock(connect(proxy.address), path, "second").acquire)
-    eventually(lambda: len(queue_of(client, path)) == 4)
+    wait_until(lambda: len(queue_of(client, path)) == 4)
     before = sorted(queue_of(client, path))
     proxy.cut()
     proxy.mend()
@@ -176,12 +176,12 @@ def test_a_waiter_whose_session_expired_queues_anew(
 ) -> None:
     with FencedLock(client, path).acquire() as first:
         waiting = InThread(FencedLock(connect(proxy.address, TIMEOUT_S), path).acquire)
-        eventually(lambda: len(queue_of(client, path)) == 4)
+        wait_until(lambda: len(queue_of(client, path)) == 4)
         proxy.stall()
-        eventually(lambda: len(queue_of(client, path)) == 2)
+        wait_until(lambda: len(queue_of(client, path)) == 2)
         proxy.cut()
         proxy.mend()
-        eventually(lambda: len(queue_of(client, path)) == 4)
+        wait_until(lambda: len(queue_of(client, path)) == 4)
         assert not waiting.is_done
     lease = waiting.result()
     assert lease.token > first.token
@@ -191,11 +191,11 @@ def test_a_waiter_whose_session_expired_queues_anew(
 def test_a_waiter_whose_place_is_deleted_queues_anew(connect: Connect, client: KazooClient, path: str) -> None:
     with FencedLock(client, path).acquire() as first:
         waiting = InThread(FencedLock(connect(), path).acquire)
-        eventually(lambda: len(queue_of(client, path)) == 4)
+        wait_until(lambda: len(queue_of(client, path)) == 4)
         places = [name for name in sorted(queue_of(client, path)) if name not in first.node]
         client.delete(f"{path}/{next(name for name in places if name[-20:-10] != '__lock__lo')}")
     waiting.result().release()
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
 
 
 def test_attempts_that_give_up_leave_no_watches_behind(connect: Connect, client: KazooClient, path: str) -> None:
@@ -217,7 +217,7 @@ def test_a_timeout_counts_while_the_server_is_asked_for_the_sessions(
     is_answered = threading.Event()
 
     def answer_late(_client: KazooClient) -> None:
-        is_over.wait(PATIENCE_S)
+        is_over.wait(WAIT_TIMEOUT_S)
         is_answered.set()
 
     monkeypatch.setattr(session, "granted_timeout_ms", answer_late)
@@ -225,7 +225,7 @@ def test_a_timeout_counts_while_the_server_is_asked_for_the_sessions(
         FencedLock(client, path).acquire(timeout_s=0.1)
     assert not is_answered.is_set()
     is_over.set()
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
 
 
 def test_no_lock_is_given_while_nobody_can_say_how_long_it_is_held(
@@ -237,21 +237,21 @@ def test_no_lock_is_given_while_nobody_can_say_how_long_it_is_held(
         patch.setattr(session, "granted_timeout_ms", lambda _client: None)
         with pytest.raises(SessionTimeoutUnknown):
             FencedLock(client, path).acquire()
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
     with FencedLock(client, path).acquire() as lease:
         assert lease.remaining_s <= 2.0
 
 
 @pytest.mark.parametrize(("asked_s", "granted_s"), [(105.0, 40.0), (10.0, 10.0)])
 def test_the_remaining_time_is_not_overstated_where_conf_is_not_allowed(
-    znoded_server: Any, connect: Connect, asked_s: float, granted_s: float
+    start_server: Any, connect: Connect, asked_s: float, granted_s: float
 ) -> None:
-    server = znoded_server('[words]\nallow = ["mntr"]\n')
+    server = start_server('[words]\nallow = ["mntr"]\n')
     client = connect(server.address, asked_s)
     with FencedLock(client, "/lock").acquire() as lease:
         assert 0 < lease.remaining_s <= granted_s
     assert session.session_timeout_async(client, session_id(client)).get() == granted_s
-    eventually(lambda: "zk_global_sessions\t1\n" in client.command(b"mntr"))
+    wait_until(lambda: "zk_global_sessions\t1\n" in client.command(b"mntr"))
 
 
 def test_a_client_that_is_stopped_before_it_was_ever_connected_waits_no_longer(path: str) -> None:
@@ -274,7 +274,7 @@ def test_a_connection_that_breaks_while_a_place_is_given_up_leaves_nothing_behin
         "znoded.recipes.removal.session_id", lambda client: known.pop() if known else session_id(client)
     )
     remove_in_background(client, path, lease.node.rpartition("/")[2][len("fenced-") :][:32])
-    eventually(lambda: not queue_of(client, path))
+    wait_until(lambda: not queue_of(client, path))
     assert not known
 
 

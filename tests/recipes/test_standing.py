@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import queue as queues
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -11,12 +12,12 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 
-from tests.interop.certificates import make_certificates
 from tests.recipes.conftest import QUICK_RETRY, TIMEOUT_S, Connect
 from tests.recipes.proxy import Proxy
-from tests.recipes.waiting import PATIENCE_S, InThread, eventually
 from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import FencedLock, Lease, Standing
+from znoded.testing.certificates import make_certificates
 
 
 class Told:
@@ -29,7 +30,7 @@ class Told:
         self._told.put(standing)
 
     def next(self) -> Standing:
-        return self._told.get(timeout=PATIENCE_S)
+        return self._told.get(timeout=WAIT_TIMEOUT_S)
 
     @property
     def is_empty(self) -> bool:
@@ -68,7 +69,7 @@ def test_a_lease_is_lost_when_its_session_may_be_over(
     assert told.next() is Standing.JEOPARDY
     assert told.next() is Standing.LOST
     assert not waiting.is_done, "the server grants a little more than the timeout, the holder a little less"
-    assert lease.wait_until_over(PATIENCE_S)
+    assert lease.wait_until_over(WAIT_TIMEOUT_S)
     assert waiting.result().token > lease.token
     proxy.mend()
 
@@ -83,7 +84,7 @@ def test_a_lease_is_lost_when_the_grace_is_over_and_leaves_its_place(
     assert told.next() is Standing.LOST
     assert client.exists(lease.node), "its session goes on"
     proxy.mend()
-    eventually(lambda: not client.get_children(path))
+    wait_until(lambda: not client.get_children(path))
     assert lease.standing is Standing.LOST
 
 
@@ -100,7 +101,7 @@ def test_a_lease_is_lost_when_somebody_deletes_its_znode(connect: Connect, clien
     lease = FencedLock(connect(), path, on_standing=told).acquire()
     client.delete(lease.node)
     assert told.next() is Standing.LOST
-    eventually(lambda: not client.get_children(path))
+    wait_until(lambda: not client.get_children(path))
 
 
 def test_a_holder_whose_callback_fails_is_kept_all_the_same(connect: Connect, proxy: Proxy, path: str) -> None:
@@ -109,9 +110,9 @@ def test_a_holder_whose_callback_fails_is_kept_all_the_same(connect: Connect, pr
 
     with FencedLock(connect(proxy.address), path, on_standing=fail).acquire() as lease:
         proxy.cut()
-        eventually(lambda: lease.standing is Standing.JEOPARDY)
+        wait_until(lambda: lease.standing is Standing.JEOPARDY)
         proxy.mend()
-        eventually(lambda: lease.standing is Standing.SAFE)
+        wait_until(lambda: lease.standing is Standing.SAFE)
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
@@ -124,9 +125,9 @@ def test_a_lease_whose_thread_is_ended_by_its_callback_is_lost(connect: Connect,
 
     lease = FencedLock(connect(proxy.address), path, on_standing=end).acquire()
     proxy.cut()
-    assert lease.wait_until_over(PATIENCE_S)
+    assert lease.wait_until_over(WAIT_TIMEOUT_S)
     for thread in threads:
-        thread.join(PATIENCE_S)  # its exception would be taken for one of the next test's
+        thread.join(WAIT_TIMEOUT_S)  # its exception would be taken for one of the next test's
     assert lease.standing is Standing.LOST, "nobody keeps it, and its place is given up"
 
 
@@ -148,7 +149,7 @@ def test_a_connection_that_breaks_behind_a_confirmation_costs_no_lease(
     lease = FencedLock(client, path).acquire()
     asked: list[Any] = []
     monkeypatch.setattr("znoded.recipes.lease.session_id", asked.append)  # None, as without a connection
-    eventually(lambda: len(asked) > 1)
+    wait_until(lambda: len(asked) > 1)
     assert lease.standing is Standing.SAFE
     lease.release()
 
@@ -162,31 +163,46 @@ def test_reads_of_a_member_that_is_cut_off_are_no_contact(
         unanswered = client.handler.async_result()
         unanswered.set_exception(ConnectionLoss())
         monkeypatch.setattr(client, "sync_async", lambda _path: unanswered)
-        assert lease.wait_until_over(PATIENCE_S)
+        assert lease.wait_until_over(WAIT_TIMEOUT_S)
         assert client.exists(path)
+
+
+class ManualClock:
+    """Its time passes only when the test says so."""
+
+    def __init__(self) -> None:
+        self.time_s = 0.0
+
+    def now_s(self) -> float:
+        return self.time_s
+
+    def wait(self, event: Any, timeout_s: float | None) -> None:
+        event.wait(None if timeout_s is None else 0.01)  # the recipes then read the time again
 
 
 @pytest.mark.parametrize("is_new", [False, True], ids=["the lease that there is", "a new one"])
 def test_a_timeout_that_another_connection_was_granted_is_what_counts(tmp_path: Path, path: str, is_new: bool) -> None:
-    server = ServerProcess(tmp_path, "tick_ms = 200\n")
-    server.start()  # which grants 4 s
-    client = KazooClient(server.address, timeout=4.0, connection_retry=QUICK_RETRY)
-    client.start()
-    lock = FencedLock(client, path)
-    lease = lock.acquire()
-    assert lease.remaining_s > 3.0
-    if is_new:
-        lease.release()
-    server.stop()
-    (tmp_path / "member.toml").write_text("tick_ms = 200\n[limits]\nsession_timeout_max_ms = 1000\n")
-    server.start()
-    if is_new:
+    """Both for when the lease ends and for how often it is confirmed. No restart outlasts these timeouts."""
+    limit, clock = "[limits]\nsession_timeout_max_ms = {}\n", ManualClock()
+    with ServerProcess(tmp_path, limit.format(4_000_000)) as server, ExitStack() as cleanup:
+        client = KazooClient(server.address, timeout=4000.0, connection_retry=QUICK_RETRY)
+        client.start()
+        cleanup.callback(client.close)
+        cleanup.callback(client.stop)
+        lock = FencedLock(client, path, grace_s=4000.0, clock=clock)
         lease = lock.acquire()
-    eventually(lambda: 0.0 < lease.remaining_s <= 1.0)
-    assert lease.standing is Standing.SAFE
-    client.stop()
-    client.close()
-    server.stop()
+        assert lease.remaining_s == 4000.0
+        if is_new:
+            lease.release()
+        server.stop()
+        (tmp_path / "member.toml").write_text(limit.format(1_000_000))
+        server.start()
+        if is_new:
+            lease = lock.acquire()
+        for _ in range(6):
+            wait_until(lambda: lease.remaining_s == 1000.0)
+            clock.time_s += 250.0
+        assert lease.standing is Standing.SAFE
 
 
 def test_a_client_with_tls_knows_what_it_was_granted(tmp_path: Path, path: str) -> None:

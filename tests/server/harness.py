@@ -9,15 +9,16 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 
-from tests.jute.factory import frame, i4, i8, request, string
+from tests.jute.factory import i4, request, string
+from tests.support.codec import NOTIFICATION_XID, Session, connect_request, connect_response_of, event_of, reply_of
 from znoded.config import parse
+from znoded.daemon.member import assemble_member
 from znoded.feature_level import CURRENT
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
-from znoded.jute.primitives import Reader
 from znoded.server.connection import ClientConnection
-from znoded.server.member import Member
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.timings import Timings
 
 OPEN_ACL = i4(1) + i4(31) + string(b"world") + string(b"anyone")
@@ -31,12 +32,13 @@ class HandReplica:
     standalone = True
     leads = True
     pulses = 0
-    roster = Roster()
+    roster = Membership()
     required_level = CURRENT
-    digests = SimpleNamespace(index=0, value=0, mismatches=0)
+    digests = SimpleNamespace(index=0, value=0, mismatches=0, doubt="")
 
-    def __init__(self, config: Any, reactor: Any, machine: Any, on_fatal: Callable[[Exception], None]) -> None:
-        self.machine = machine
+    def __init__(self, config: Any, reactor: Any, application: Any, on_fatal: Callable[[Exception], None]) -> None:
+        self.application = application
+        self.bus = PeerBus(lambda: 1, lambda kind: (), lambda *frame: None)
         self._reactor = reactor
         self.timings = Timings(reactor.seconds)
         self.term = 1
@@ -49,14 +51,11 @@ class HandReplica:
         """There is nothing to recover; a standalone one begins its term."""
         if not self.standalone:
             return succeed(None)
-        self.propose(self.machine.lead(self.term))
+        self.propose(self.application().leader.lead(self.term))
         return self.drained()
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         raise AssertionError("a standalone member does not wait for a read index")
-
-    def report_proxies(self, report: bytes) -> None:
-        pass
 
     def keep_alive(self) -> None:
         self.pulses += 1
@@ -101,6 +100,10 @@ class HandReplica:
     def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
         return None
 
+    def propose_accepted(self, commands: list[bytes]) -> bool:
+        self.collected += commands
+        return True
+
     def propose_attach(self, command: bytes) -> bool:
         return self.propose([command])
 
@@ -113,7 +116,7 @@ class HandReplica:
         del self.collected[: len(commands)]
         first_index = self._index + 1
         self._index += len(commands)
-        self.machine.apply_batch(first_index, commands)
+        self.application().machine.apply_batch(first_index, commands)
         self._tell_drained()
         self._reactor.advance(0)
 
@@ -147,8 +150,8 @@ class House:
             "words": {"allow": ["*"]},
         }
         self.clock = MemoryReactorClock()
-        self.member = Member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
-        self.replica: HandReplica = self.member.replica  # type: ignore[assignment]
+        self.member = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
+        self.replica: HandReplica = self.member.backend  # type: ignore[assignment]
         self.member.start()
         self.replica.commit()
 
@@ -172,7 +175,7 @@ class Client:
         self.house = house
         self.transport = Transport(peerAddress=None)
         self.transport.getPeer = lambda: Peer(host)  # type: ignore[method-assign]
-        self.connection = ClientConnection(house.member)
+        self.connection = ClientConnection(house.member.connections)
         self.connection.makeConnection(self.transport)
         self._splitter = FrameSplitter(1 << 30)
         self.session_id = 0
@@ -191,7 +194,7 @@ class Client:
 
     def shake(self, session_id: int = 0, password: bytes = bytes(16), timeout_ms: int = 10_000, zxid: int = 0) -> None:
         """Send the connect request."""
-        self.send(frame(i4(0), i8(zxid), i4(timeout_ms), i8(session_id), string(password), b"\0"))
+        self.send(connect_request(timeout_ms, Session(session_id, password, zxid)))
 
     def resume(self, session_id: int, password: bytes, timeout_ms: int = 10_000) -> None:
         """Take a session over, which the log has to decide."""
@@ -201,21 +204,13 @@ class Client:
     def established(self) -> int:
         """Read the connect response: the timeout granted."""
         (payload,) = self.frames()
-        reader = Reader(payload)
-        assert reader.int() == 0
-        timeout_ms = reader.int()
-        self.session_id = reader.long()
-        self.password = reader.buffer() or b""
+        timeout_ms, self.session_id, self.password = connect_response_of(payload)
         return timeout_ms
 
     def replies(self) -> list[tuple[int, int]]:
         """(xid, error) of each frame that came since the last look; notifications are (-1, event type)."""
-        found = []
-        for payload in self.frames():
-            reader = Reader(payload)
-            xid, _, error = reader.int(), reader.long(), reader.int()
-            found.append((xid, reader.int() if xid == -1 else error))
-        return found
+        replies = map(reply_of, self.frames())
+        return [(each.xid, event_of(each).type if each.xid == NOTIFICATION_XID else each.error) for each in replies]
 
     def drop(self) -> None:
         """The connection breaks."""

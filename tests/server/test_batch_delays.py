@@ -9,9 +9,9 @@ import pytest
 from tests.server.harness import House, ping
 from tests.server.test_cell_member import FollowersHouse
 from znoded.config import parse
+from znoded.member.replication import cell_options
+from znoded.metrics.metric import monitor_values
 from znoded.server import read_coalescing
-from znoded.server.replication import cell_options
-from znoded.status.figures import monitor_values
 
 
 @pytest.fixture
@@ -30,11 +30,11 @@ def poll_a_crowd(house: House) -> None:
 
 def test_under_load_the_rest_and_the_policy_are_in_the_metrics(policies: list[int]) -> None:
     house = FollowersHouse()
-    assert monitor_values(house.member.figures.figures())["sched_batch"] == 0
+    assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 0
     poll_a_crowd(house)
     assert policies[-1] == os.SCHED_BATCH
-    assert monitor_values(house.member.figures.figures())["sched_batch"] == 1
-    delays = [each for each in house.member.figures.figures() if each.name == "batch_delay_seconds"]
+    assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 1
+    delays = [each for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds"]
     assert {each.labels["kind"]: each.value > 0 for each in delays} == {"poll": True, "read": False, "write": False}
 
 
@@ -42,7 +42,7 @@ def test_switched_off_nothing_rests_and_the_scheduler_is_never_called(policies: 
     house = FollowersHouse(batch_delays=False)
     poll_a_crowd(house)
     assert policies == [os.SCHED_OTHER]
-    assert not any(house.member.figures.batch_delays_s().values())
+    assert not any(each.value for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds")
     assert not house.member.gate._delays
 
 

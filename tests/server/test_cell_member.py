@@ -11,25 +11,25 @@ from twisted.internet.testing import MemoryReactorClock
 from tests.jute.factory import frame, i8, request, string, strings
 from tests.server.harness import Client, HandReplica, House, close, create, exists, ping
 from znoded.config import parse
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.member import assemble_member
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
+from znoded.member.membership import configured_roster
+from znoded.metrics.metric import monitor_values
 from znoded.net.batch_policy import BatchPolicy
 from znoded.server import read_coalescing as moderation
-from znoded.server.member import Member
-from znoded.server.membership import configured_roster
 from znoded.server.read_coalescing import CROWD_CONNECTIONS
-from znoded.server.readiness import PATIENCE_S
-from znoded.server.session_reports import TELL_AGAIN_MS
-from znoded.status.figures import monitor_values
+from znoded.server.readiness import PROBE_TIMEOUT_S
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.sessions import session_password
 from znoded.tree.tree import Tree
-from znoded.zab_raft.replica.membership import MemberStatus
+from znoded.zab_raft.membership.changes import MemberStatus
 
 TICK_MS = 2_000
 PATIENCE_MS = 3_000
@@ -47,7 +47,6 @@ class FollowingReplica(HandReplica):
     leads = False
     has_leader = True
     reaches_leader = True
-    leader_silent_ms = 0
     stall = disk_fault = ""
 
     leader = 2
@@ -61,7 +60,7 @@ class FollowingReplica(HandReplica):
 
     @property
     def roster(self) -> Any:
-        return self.machine.roster
+        return self.application().membership.roster
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         self.asked.append(then)
@@ -84,15 +83,15 @@ class FollowingReplica(HandReplica):
 class FollowersHouse(House):
     """A follower and its clients."""
 
-    member: Member
+    member: FrontEnd
     replica: FollowingReplica
 
     def __init__(self, replica: type[FollowingReplica] = FollowingReplica, **keys: Any) -> None:
         self.clock = MemoryReactorClock()
-        self.member = Member(parse({**CELL, **keys}), self.clock, replica)
-        self.replica = self.member.replica  # type: ignore[assignment]
+        self.member = assemble_member(parse({**CELL, **keys}), self.clock, replica)
+        self.replica = self.member.backend  # type: ignore[assignment]
         self.now_ms = 1_000_000
-        self.member.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
+        self.member.state.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
         self.member.start()
 
     def pass_time(self, time_ms: int) -> None:
@@ -111,60 +110,12 @@ def client(house: FollowersHouse) -> Client:
     return house.client()
 
 
-def test_what_was_told_into_a_connection_that_was_cut_is_told_again(house: FollowersHouse, client: Client) -> None:
-    name = client.session_id.to_bytes(8, signed=True)
-    live = house.member.sessions.get(client.session_id)
-    assert live is not None
-    house.pass_time(500)
-    house.pass_time(500)
-    live.heard_ms = house.now_ms
-    house.pass_time(500)
-    assert any(name in told for told in house.replica.told)
-    for _ in range(9):
-        house.pass_time(500)
-    house.replica.told.clear()
-    house.member.leader_reached()
-    house.pass_time(500)
-    assert [told for told in house.replica.told if name in told] == [name]
-    house.replica.told.clear()
-    house.pass_time(500)
-    assert not house.replica.told
-
-
-@pytest.mark.parametrize("seems_reached", [False, True])
-@pytest.mark.parametrize("way_back", [Member.leader_reached, lambda member: member.leader_changed(2, 1)])
-def test_a_leader_that_is_back_learns_who_waits_before_it_confirms_their_reads(
-    house: FollowersHouse, client: Client, seems_reached: bool, way_back: Callable[[Member], None]
-) -> None:
-    """Else it could end a session just after an answer that promised a whole timeout."""
-    unconnected = house.member.sessions.add(7, 4_000, house.now_ms, 0)
-    house.replica.confirms = None
-    house.replica.reaches_leader = seems_reached
-    client.send(exists(1, b"/"))
-    house.member.heard(unconnected)
-    house.pass_time(500)
-    house.replica.told.clear()
-    house.replica.reaches_leader = True
-    way_back(house.member)
-    assert house.replica.told == [client.session_id.to_bytes(8, signed=True), (7).to_bytes(8)]
-
-
-def test_who_was_kept_alive_long_ago_is_not_told_again(house: FollowersHouse) -> None:
-    house.member.heard(house.member.sessions.add(7, 40_000, house.now_ms, 0))
-    house.pass_time(TELL_AGAIN_MS)
-    house.pass_time(500)
-    house.replica.told.clear()
-    house.member.leader_reached()
-    assert not house.replica.told
-
-
 def test_a_short_tick_makes_no_report_in_each_turn_of_the_reactor(house: FollowersHouse) -> None:
     short = FollowersHouse(tick_ms=1)
-    short.client(timeout_ms=20)
-    short.replica.told.clear()
+    short.replica.asked.clear()
     for _ in range(100):
         short.clock.advance(0.001)
-    assert 3 <= len(short.replica.told) <= 4
+    assert 3 <= len(short.replica.asked) <= 4
 
 
 def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_away(
@@ -176,18 +127,7 @@ def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_aw
     assert not client.transport.aborted
     house.pass_time(1)
     assert client.transport.aborted
-    assert house.member.turns_clients_away
-
-
-def test_a_client_with_a_short_session_is_sent_away_while_it_can_still_keep_it(house: FollowersHouse) -> None:
-    short, long = house.client(timeout_ms=4_000), house.client(timeout_ms=10_000)
-    house.replica.reaches_leader = False
-    house.replica.leader_silent_ms = 2_000
-    house.pass_time(0)
-    assert not short.transport.aborted
-    house.replica.leader_silent_ms = 2_001
-    house.pass_time(1)
-    assert (short.transport.aborted, long.transport.aborted) == (True, False)
+    assert house.member.availability.turns_clients_away
 
 
 def read_only_client(house: FollowersHouse, session_id: int = 0, password: bytes = bytes(16)) -> Client:
@@ -209,7 +149,7 @@ def test_a_read_only_client_is_refused_a_sync_and_served_on(house: FollowersHous
 
 
 def test_a_member_that_is_cut_off_calls_only_those_sessions_expired_that_it_saw_end(house: FollowersHouse) -> None:
-    house.replica.propose([house.member.new_term()])
+    house.replica.propose([house.member.backend.application().leader.new_term()])
     living, ended = house.client(), house.client()
     ended.send(close(1))
     house.replica.commit()
@@ -230,14 +170,14 @@ def test_a_write_that_waited_until_the_member_stops_is_left_open_and_is_no_error
 ) -> None:
     house.replica.confirms = None
     client.send(exists(1, b"/"), create(2, b"/a"), exists(3, b"/"))
-    house.member.serving = house.replica.writable = False
+    house.member.availability.serving = house.replica.writable = False
     house.replica.asked.pop()(True)
     assert client.replies() == [(1, ErrorCode.OK)]
     assert client.is_closed
 
 
 def test_all_watches_fire_that_were_set_before_a_majority_was_lost(house: FollowersHouse, client: Client) -> None:
-    lost_zxid = house.member.zxid + 5
+    lost_zxid = house.member.state.zxid + 5
     tree = house.member.tree
     first_zxid, tree.jumps = tree.jumps.after_loss(tree.zxid, 1 << 50)
     tree.move_zxid(first_zxid)
@@ -245,7 +185,7 @@ def test_all_watches_fire_that_were_set_before_a_majority_was_lost(house: Follow
     root = strings(b"/")
     client.send(request(-8, Op.SET_WATCHES, i8(lost_zxid), root, strings(), root))
     assert client.replies() == [(-1, EventType.NODE_DATA_CHANGED), (-1, EventType.NODE_CHILDREN_CHANGED), (-8, 0)]
-    client.send(request(-8, Op.SET_WATCHES, i8(house.member.zxid), root, strings(), root))
+    client.send(request(-8, Op.SET_WATCHES, i8(house.member.state.zxid), root, strings(), root))
     assert client.replies() == [(-8, 0)]
 
 
@@ -256,69 +196,6 @@ def test_it_takes_clients_again_when_it_reaches_the_same_leader(house: Followers
     house.replica.reaches_leader = True
     house.pass_time(0)
     house.client()
-
-
-def test_what_was_heard_while_the_leader_was_out_of_reach_is_told_later(house: FollowersHouse, client: Client) -> None:
-    house.pass_time(1)
-    house.replica.told.clear()
-    house.replica.reaches_leader = False
-    live = house.member.sessions.get(client.session_id)
-    assert live is not None
-    live.heard_ms = house.now_ms
-    house.pass_time(1)
-    assert house.replica.told == []
-    house.replica.reaches_leader = True
-    house.pass_time(1)
-    assert house.replica.told == [client.session_id.to_bytes(8)]
-
-
-def test_what_was_heard_just_before_the_connection_was_lost_is_told(house: FollowersHouse, client: Client) -> None:
-    house.pass_time(1)
-    house.replica.told.clear()
-    live = house.member.sessions.get(client.session_id)
-    assert live is not None
-    live.heard_ms = house.now_ms
-    client.drop()
-    house.pass_time(1)
-    assert house.replica.told == [client.session_id.to_bytes(8)]
-    house.pass_time(1)
-    assert len(house.replica.told) == 1
-
-
-def test_what_was_heard_before_this_member_led_is_not_told_to_a_later_leader(
-    house: FollowersHouse, client: Client
-) -> None:
-    """That one would take a session that is long silent for one that was just heard."""
-    house.member.found(configured_roster(house.member.config))
-    house.pass_time(1)
-    house.replica.reaches_leader = False
-    client.send(ping())
-    client.drop()
-    house.replica.leads, house.replica.reaches_leader = True, True
-    house.member.lead(2)
-    house.pass_time(60_000)
-    house.replica.told.clear()
-    house.replica.leads = False
-    house.pass_time(1)
-    assert house.replica.told == []
-
-
-def test_what_was_heard_while_this_member_led_is_not_told_to_the_leader_that_followed_it(
-    house: FollowersHouse, client: Client
-) -> None:
-    house.member.found(configured_roster(house.member.config))
-    house.pass_time(1)
-    house.replica.leads = house.replica.reaches_leader = True
-    house.member.lead(2)
-    house.pass_time(9_000)
-    house.replica.leads = house.replica.reaches_leader = False
-    house.replica.told.clear()
-    house.pass_time(2_000)
-    client.drop()
-    house.pass_time(20_000)
-    house.replica.reaches_leader = True
-    house.pass_time(600)
-    assert house.replica.told == []
 
 
 def test_the_leader_is_told_who_reads_before_it_confirms_the_read(
@@ -366,7 +243,7 @@ def test_a_state_that_was_read_ahead_is_the_one_that_is_loaded(house: FollowersH
         other.nodes[b"/%d" % number] = other.dirty.nodes[b"/%d" % number] = data
     tables = other.take_changes()
 
-    read_table = house.member.read_ahead(
+    read_table = house.member.backend.application().machine.read_ahead(
         lambda table: (item for item in tables.get(table, {}).items() if item[1] is not None)
     )  # type: ignore[arg-type]
     house.member.load(read_table)
@@ -376,7 +253,7 @@ def test_a_state_that_was_read_ahead_is_the_one_that_is_loaded(house: FollowersH
     assert {b"/0", b"/1", b"/2", b"/zookeeper"} == set(tree.children[b"/"])
 
 
-# ---- its figures
+# ---- its metrics
 
 #: What docs/metrics.md has in its part on cells.
 COUNTERS = {
@@ -399,7 +276,7 @@ def test_a_leader_counts_who_is_there_and_a_follower_the_voters_alone(house: Fol
 def readiness(house: FollowersHouse) -> list[str]:
     """What is missing, once it is said."""
     told: list[str] = []
-    house.member.look_at_readiness().addCallback(told.append)
+    house.member.role.readiness().addCallback(told.append)
     return told
 
 
@@ -422,28 +299,11 @@ def test_a_member_that_was_removed_says_so(house: FollowersHouse) -> None:
     assert "member 1 was removed from the cluster; stop this process" in missing
 
 
-def test_a_client_that_is_content_with_what_is_known_stays_for_as_long_as_its_session_may_live(
-    house: FollowersHouse,
-) -> None:
-    """The others have ended it by then, and given its locks away."""
-    timeout_ms = 10_000
-    client = house.client(timeout_ms=timeout_ms)
-    client.connection.is_serializable = True
-    house.replica.reaches_leader = False
-    house.pass_time(0)
-    for _ in range(timeout_ms // 1_000):
-        house.pass_time(1_000)
-        client.send(ping(), exists(1, b"/"))
-    assert len(client.replies()) == 2 * (timeout_ms // 1_000)
-    house.pass_time(1)
-    assert client.is_closed
-
-
 def test_a_member_that_confirms_no_read_in_time_is_not_ready(house: FollowersHouse) -> None:
     """Its leader may have lost the others and not know it yet, or it has yet to catch up."""
     house.replica.confirms = None
     told = readiness(house)
-    house.clock.advance(PATIENCE_S - 0.01)
+    house.clock.advance(PROBE_TIMEOUT_S - 0.01)
     assert told == []
     house.clock.advance(0.01)
     (missing,) = told
@@ -453,7 +313,7 @@ def test_a_member_that_confirms_no_read_in_time_is_not_ready(house: FollowersHou
 def test_a_member_that_cannot_reach_its_leader_is_not_ready(house: FollowersHouse) -> None:
     house.replica.confirms, house.replica.reaches_leader = None, False
     told = readiness(house)
-    house.clock.advance(PATIENCE_S)
+    house.clock.advance(PROBE_TIMEOUT_S)
     assert told == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
 
 
@@ -461,6 +321,7 @@ def test_a_member_that_sends_its_clients_away_is_not_ready(house: FollowersHouse
     house.replica.reaches_leader = False
     house.pass_time(0)
     house.pass_time(PATIENCE_MS + 1)
+    house.replica.asked.clear()
     assert readiness(house) == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
     assert house.replica.asked == []
     house.replica.reaches_leader = True
@@ -470,15 +331,16 @@ def test_a_member_that_sends_its_clients_away_is_not_ready(house: FollowersHouse
 
 def test_probes_wait_for_one_read_together(house: FollowersHouse) -> None:
     """Also for one that an earlier probe did not wait for to the end: reads that nobody confirms do not pile up."""
+    house.member._ticking.stop()  # whose reads renew the leases
     house.replica.confirms = None
     first = readiness(house)
-    house.clock.advance(PATIENCE_S)
+    house.clock.advance(PROBE_TIMEOUT_S)
     assert len(first) == 1
     second, third = readiness(house), readiness(house)
     (read,) = house.replica.asked
     read(True)
     assert second == third == [""]
-    house.clock.advance(PATIENCE_S)
+    house.clock.advance(PROBE_TIMEOUT_S)
     readiness(house)
     assert len(house.replica.asked) == 2
 
@@ -493,11 +355,11 @@ def test_a_member_that_stops_is_not_ready(house: FollowersHouse) -> None:
 
 
 def counters(house: FollowersHouse) -> dict[str, int | float | str]:
-    return monitor_values(house.member.figures.figures())
+    return monitor_values(house.member.words.server.metrics())
 
 
 def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None:
-    house.member.found(configured_roster(house.member.config))
+    house.member.backend.application().membership.bootstrap(configured_roster(house.member.config))
     assert counters(house).items() >= {"peer_state": "following - broadcast", "quorum_size": 3}.items()
     assert "leader_uptime" not in counters(house)
     house.replica.reaches_leader = False
@@ -505,10 +367,11 @@ def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None
 
 
 def test_a_leader_tells_since_when_and_how_large_its_proposals_were(house: FollowersHouse, client: Client) -> None:
-    house.member.found(configured_roster(house.member.config))
+    house.member.backend.application().membership.bootstrap(configured_roster(house.member.config))
     house.replica.leads, house.replica.mode = True, "leader"
-    house.member.lead(2)
-    house.now_ms += 5_000
+    house.member.backend.application().leader.lead(2)
+    for _ in range(5):
+        house.pass_time(1_000)
     told = counters(house)
     assert (told["peer_state"], told["leader_uptime"]) == ("leading - broadcast", 5_000)
     assert proposal_sizes(house) == [-1, -1, -1]
@@ -535,4 +398,4 @@ def test_it_is_scheduled_as_a_batch_while_a_crowd_asks(house: FollowersHouse, mo
 
 def test_its_clients_are_counted_by_session(house: FollowersHouse) -> None:
     commands = [encode_command(number, 7 + number % 2, number, number, Op.SET_DATA, b"", b"") for number in range(5)]
-    assert house.member.count_clients(commands) == 2
+    assert house.member.backend.application().leader.count_clients(commands) == 2

@@ -15,7 +15,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import CreateRequest, GetDataReply, ReconfigRequest
-from znoded.server.membership import CellRoster, plan_change, refused_change, roster_command
+from znoded.member.membership import TreeMembership, plan_change, refused_change, roster_command
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import encode_command, encode_identities
 from znoded.tree.options import TreeOptions
@@ -24,8 +24,8 @@ from znoded.tree.reconfig import CONFIG, original
 from znoded.tree.tables import Changes, ReadTable
 from znoded.tree.tree import Applied, Tree
 from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.machine import Plan, Refusal
-from znoded.zab_raft.replica.members import Roster
 
 OPTIONS = TreeOptions(reconfig=True)
 SECRET = b"s" * 32
@@ -42,18 +42,18 @@ class TreeMachine:
         self.tree = Tree(OPTIONS)
         self.results: list[Applied] = []
         self._configuration = configuration
-        self._roster = CellRoster(self.tree)
+        self._roster = TreeMembership(self.tree)
 
     @property
-    def roster(self) -> Roster:
+    def roster(self) -> Membership:
         return self._roster.current
 
     @property
     def dirty_bytes(self) -> int:
         return self.tree.dirty_bytes
 
-    def found(self, roster: Roster) -> None:
-        self._roster.found(roster)
+    def bootstrap(self, roster: Membership) -> None:
+        self._roster.bootstrap(roster)
 
     def load(self, read_table: ReadTable) -> None:
         self.tree.load(read_table)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from znoded.feature_level import Level
-from znoded.server.feed.cluster_proxies import REPORT_BYTES_LIMIT, ClusterProxies
-from znoded.server.feed.wire import ProxyStatus
+from znoded.proxy.feed.cluster_proxies import REPORT_BYTES_LIMIT, ClusterProxies
+from znoded.proxy.feed.wire import ProxyStatus
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
 
 EDGE = ProxyStatus("édge", "host:2181", "0.3.0", 7, 2, "")

@@ -16,6 +16,7 @@ from tests.server.test_polling import connected
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op, Perm
 from znoded.net.sender import PlainSender
+from znoded.server import delivery
 from znoded.server.connection import SMALL_OUTPUT_BYTES
 from znoded.server.delivery import CROWD_WATCHERS
 
@@ -119,6 +120,20 @@ def test_the_events_of_a_batch_keep_their_order(house: House, crowd: list[Watche
     write(house, set_data(1, b"/a"), create(2, b"/b"))
     assert_told(crowd[:2], CHANGED, CREATED, CHILDREN_CHANGED)
     assert_told(crowd[2:], CHANGED, CHILDREN_CHANGED)
+
+
+def test_a_large_one_is_told_in_the_order_in_which_it_connected(
+    house: House, crowd: list[Watcher], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(delivery, "SORTED_WATCHERS", len(crowd))
+    told: list[Watcher] = []
+    for place, watcher in enumerate(crowd):
+        watcher.connection.accepted_ms = -place
+        send = watcher.connection._sender._socket_send
+        watcher.connection._sender._socket_send = lambda data, who=watcher, send=send: told.append(who) or send(data)
+    write(house, set_data(1, b"/a"))
+    assert told == crowd[::-1]
+    assert_told(crowd, CHANGED)
 
 
 def test_only_those_that_may_read_are_told(house: House, crowd: list[Watcher]) -> None:

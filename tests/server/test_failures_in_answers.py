@@ -22,7 +22,7 @@ def test_a_fault_behind_a_write_ends_its_connection_only() -> None:
     house.replica.commit()
     assert other.replies() == [(1, 0), (2, 0)]
     assert unlucky.is_closed
-    assert house.member.outstanding == 0
+    assert house.member.backend.outstanding == 0
 
 
 def test_a_fault_in_somebodys_turn_does_not_stop_the_line() -> None:
@@ -31,9 +31,9 @@ def test_a_fault_in_somebodys_turn_does_not_stop_the_line() -> None:
     unlucky, other = house.client(), house.client()
     unlucky.connection.stop_reading()
     unlucky.connection.keep(request(2, Op.GET_ACL, string(b"/")))
-    house.member.turns.wait(unlucky.connection)
+    house.member.scheduler.wait(unlucky.connection)
     house.clock.advance(0)
-    house.member.turns.wait(other.connection)
+    house.member.scheduler.wait(other.connection)
     house.clock.advance(0)
     assert not other.connection.in_line
 

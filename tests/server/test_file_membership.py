@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
 import urllib.request
 from contextlib import ExitStack
 
 import pytest
 
-from tests.server_process import START_TIMEOUT_S, ServerProcess, free_port
+from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_for_text
 
 pytestmark = pytest.mark.slow
 
@@ -39,8 +39,5 @@ def test_wildcard_own_hosts_bootstrap_and_one_file_alone_starts_no_cluster(tmp_p
             assert "differs from the cluster" not in server.log_path.read_text()
 
         alone = launch(1, [1])
-        deadline_s = time.monotonic() + START_TIMEOUT_S
-        while "a change needs a quorum of the present voters" not in alone.log_path.read_text():
-            assert time.monotonic() < deadline_s, alone.log_path.read_text()
-            time.sleep(0.1)
+        wait_for_text(alone.log_path, "a change needs a quorum of the present voters")
         assert not alone.serves()

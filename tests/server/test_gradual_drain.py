@@ -8,10 +8,10 @@ import socket
 import pytest
 
 from tests.api.harness import ApiHouse
-from tests.jute.factory import frame, i4, i8, string
 from tests.server.harness import House, get_data, ping, set_data
 from tests.server_process import ServerProcess
-from znoded.server.front_end import DRAINING
+from tests.support.codec import connect_request
+from znoded.server.availability import DRAINING
 
 TEN_SECONDS = {"client.drain_ms": 10_000, "limits.connections_per_address": 0}
 
@@ -37,7 +37,7 @@ def test_connections_are_closed_evenly_and_served_until_then():
     house = House(**TEN_SECONDS)
     clients = [house.client() for _ in range(100)]
     done = house.member.drain()
-    assert house.member.look_at_readiness().result == DRAINING
+    assert house.member.role.readiness().result == DRAINING
     for second in range(1, 10):
         assert run(house, clients, 1) in (10 * second, 10 * second + 1)
         clients[-1].send(set_data(second, b"/"))
@@ -129,7 +129,7 @@ def test_a_process_drains_at_sigterm_and_stops_at_a_second_signal(tmp_path, seco
         first, second = (socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(2))
         with first, second:
             for client in first, second:
-                client.sendall(frame(i4(0), i8(0), i4(40_000), i8(0), string(bytes(16)), b"\0"))
+                client.sendall(connect_request(40_000))
                 assert client.recv(100)
             server._process.send_signal(signal.SIGTERM)
             assert first.recv(100) == b""

@@ -198,7 +198,7 @@ def test_the_connect_request_and_words_are_packets_received(house: House) -> Non
     assert asked.endswith("[0](queued=0,recved=1,sent=0)")
     assert "[1](queued=0,recved=1,sent=1,sid=0x" in opened
     assert ",lop=SESS," in opened
-    assert f",lcxid=0x0,lzxid=0x{house.member.zxid:x}," in opened
+    assert f",lcxid=0x0,lzxid=0x{house.member.state.zxid:x}," in opened
     assert house.member.stats.packets_received == 2
 
 

@@ -234,10 +234,10 @@ def test_only_nodes_that_changed_are_looked_at_when_the_history_is_too_short(mon
     paths = (b"/a", b"/a/b", b"/a/b/set", b"/a/b/same", b"/a/c", b"/a/c/gone", b"/a/d")
     client.send(*[create(1, path) for path in paths])
     house.replica.commit()
-    begin = house.member.zxid
+    begin = house.member.state.zxid
     client.send(set_data(1, b"/a/b/set"), request(1, Op.DELETE, string(b"/a/c/gone"), i4(-1)), create(1, b"/a/d/new"))
     house.replica.commit()
-    house.member.tree.history.reset(house.member.zxid)
+    house.member.tree.history.reset(house.member.state.zxid)
     expected = {b"/a/b/set": CHANGED, b"/a/c": CHANGED, b"/a/d": CHANGED, b"/a/d/new": CREATED}
     assert sorted(missed(client, begin, b"/a")) == sorted((-1, kind, path) for path, kind in expected.items())
     assert sorted(looked_at) == sorted([b"/a", *expected])
@@ -267,9 +267,9 @@ def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: i
     writer.connection.add_identities((ANN, SUPER))
     persistent, recursive = (b"/", b"/a", b"/a/x", b"/b/y"), (b"/b",)
     stayed = house.client()
-    stayed.send(watch(persistent, recursive, house.member.zxid))
+    stayed.send(watch(persistent, recursive, house.member.state.zxid))
     told(stayed)
-    begin = house.member.zxid
+    begin = house.member.state.zxid
     for number in range(200):
         folder = choose.choice(FOLDERS)
         path = choose.choice((folder, folder + b"/" + choose.choice(NAMES)))

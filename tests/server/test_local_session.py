@@ -29,9 +29,11 @@ class LocalHouse(House):
 
     def __init__(self, **keys: Any) -> None:
         super().__init__(**keys)
-        self.now_ms = self.member.monotonic_ms()
-        self.member.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
-        self.session = LocalSession(self.member, self.clock, PATIENCE_MS)
+        self.now_ms = self.member.state.monotonic_ms()
+        self.member.state.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
+        self.session = LocalSession(
+            self.member.state, self.member.availability, self.member.connections, self.clock, PATIENCE_MS
+        )
 
     def open(self) -> None:
         self.session.start()
@@ -65,7 +67,7 @@ def test_a_write_is_answered_with_its_zxid(house: LocalHouse) -> None:
     house.replica.commit()
     house.pass_time(0)
     (written,) = outcome
-    assert (written.error, written.zxid) == (0, house.member.zxid)
+    assert (written.error, written.zxid) == (0, house.member.state.zxid)
     assert TxnReply.decode(Reader(written.body)).holds
 
 
@@ -88,7 +90,7 @@ def test_writes_wait_for_the_session(house: LocalHouse) -> None:
 
 def test_what_was_not_sent_in_time_was_not_written() -> None:
     house = LocalHouse()
-    house.member.serving = False
+    house.member.availability.serving = False
     house.session.start()
     outcome = house.write(put(b"/a"))
     for _ in range(12):
@@ -163,7 +165,7 @@ def test_a_write_that_is_given_up_does_not_answer_the_next(house: LocalHouse) ->
     outcome = house.write(put(b"/b"))
     house.replica.commit()
     house.pass_time(0)
-    assert outcome[0].zxid == house.member.zxid
+    assert outcome[0].zxid == house.member.state.zxid
 
 
 def test_a_member_that_stops_closes_it(house: LocalHouse) -> None:

@@ -11,9 +11,10 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.cell_processes import CellProcesses
-from tests.crash.raw_client import RawClient
 from tests.server.harness import House, create
 from tests.server_process import ServerProcess
+from tests.support.socket_client import RawClient
+from tests.support.waiting import wait_until
 from znoded.server import housekeeping
 from znoded.tree.proposals import expire_session
 
@@ -57,17 +58,17 @@ def expect_delay(client: KazooClient, silent_s: float) -> None:
 
 
 def test_a_lock_is_free_a_delay_after_its_holder_expired(
-    znoded_server: Callable[..., ServerProcess], connect: Callable[[str], KazooClient]
+    start_server: Callable[..., ServerProcess], connect: Callable[[str], KazooClient]
 ) -> None:
-    server = znoded_server(TOML)
+    server = start_server(TOML)
     client = connect(server.address)
     expect_delay(client, fall_silent_with_the_lock(client, server.port))
 
 
 def test_a_delay_goes_on_behind_a_restart(
-    znoded_server: Callable[..., ServerProcess], connect: Callable[[str], KazooClient]
+    start_server: Callable[..., ServerProcess], connect: Callable[[str], KazooClient]
 ) -> None:
-    server = znoded_server(TOML)
+    server = start_server(TOML)
     client = connect(server.address)
     silent_s = fall_silent_with_the_lock(client, server.port)
     wait_until_it_is_kept(client)
@@ -90,22 +91,22 @@ def test_a_delay_goes_on_under_another_leader(tmp_path: Path, connect: Callable[
 @pytest.mark.parametrize("wall_ms", [1 << 60, 0])
 def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPatch, leads: bool, wall_ms: int) -> None:
     house = House()
-    monkeypatch.setattr(house.member, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
-    monkeypatch.setattr(type(house.member), "ends_sessions", leads)
+    monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
+    monkeypatch.setattr(type(house.member.availability), "ends_sessions", leads)
     holder, other = house.client(), house.client()
     other.send(create(1, b"/zookeeper/lock_delay"), create(2, b"/zookeeper/lock_delay/lock", b"%d" % DELAY_MS))
     other.send(create(3, b"/lock"))
     holder.send(create(4, b"/lock/x__lock__", flags=EPHEMERAL_SEQUENTIAL))
     house.replica.commit()
     attach = house.member.tree.sessions[holder.session_id].attach
-    house.member.propose(expire_session(0, holder.session_id, attach, house.replica.term))
+    house.member.backend.propose([expire_session(0, holder.session_id, attach, house.replica.term)])
     house.replica.commit()
     assert list(house.member.tree.kept) == [b"/lock/kept-x__lock__0000000000"]
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms)
     house.clock.advance(housekeeping.DELAYS_LOOK_S)
     house.clock.advance(DELAY_MS / 1000 - 0.001)
     assert house.replica.collected == []
-    monkeypatch.setattr(type(house.member), "ends_sessions", True)  # it leads now, and knows since when
+    monkeypatch.setattr(type(house.member.availability), "ends_sessions", True)  # it leads now, and knows since when
     house.clock.advance(housekeeping.DELAYS_LOOK_S)
     house.replica.commit()
     assert not house.member.tree.kept
@@ -113,7 +114,4 @@ def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPa
 
 def wait_until_it_is_kept(client: KazooClient) -> None:
     """The lock's znode gets another name when its session ends."""
-    deadline_s = time.monotonic() + PATIENCE_S
-    while not client.get_children("/lock")[0].startswith("kept-"):
-        assert time.monotonic() < deadline_s, "the session does not expire"
-        time.sleep(0.05)
+    wait_until(lambda: client.get_children("/lock")[0].startswith("kept-"), "the session to expire")

@@ -14,8 +14,8 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
-from znoded.server.membership import (
-    CellRoster,
+from znoded.member.membership import (
+    TreeMembership,
     configured_roster,
     plan_change,
     refused_change,
@@ -28,11 +28,11 @@ from znoded.tree.reconfig import BY_TOKEN, original
 from znoded.zab_raft.core import errors
 from znoded.zab_raft.core.conf_change import ConfChange, Step, StepKind
 from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.changes import MemberStatus, statuses
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.replica.machine import Refusal
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.membership import MemberStatus, statuses
 from znoded.zab_raft.replica.options import founding_table
-from znoded.zab_raft.replica.server_lines import Member, Role
 
 VOTERS = THREE.configuration
 SUPER = (b"super", b"")
@@ -43,7 +43,7 @@ OBSERVER = b"server.9=127.0.0.1:1:2:observer;127.0.0.1:3"
 class Cell:
     """A leader's tree, and the session of a client."""
 
-    def __init__(self, roster: Roster = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
+    def __init__(self, roster: Membership = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
         self.house = World(options)
         self.house.tree.roster = roster.encode()
         assert self.house.apply(roster_command(self.house.tree, self.house.now_ms)) == (0, b"")
@@ -51,8 +51,8 @@ class Cell:
         self.configuration: Configuration = roster.configuration
 
     @property
-    def roster(self) -> Roster:
-        return Roster.decode(self.house.tree.roster)
+    def roster(self) -> Membership:
+        return Membership.decode(self.house.tree.roster)
 
     def plan(
         self,
@@ -167,7 +167,7 @@ def test_the_checks_come_in_zookeepers_order(cell: Cell) -> None:
 
 
 def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
-    cell = Cell(Roster.founding([member(1)]))
+    cell = Cell(Membership.founding([member(1)]))
     plan = cell.plan(b"server.2=b:2888:3888;b:2181,server.3=c:2888:3888;c:2181")
     assert isinstance(plan, ConfChange)
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 2), Step(StepKind.ADD_LEARNER, 3))
@@ -178,7 +178,7 @@ def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
 
 
 def test_a_member_that_is_alone_cannot_become_a_learner() -> None:
-    cell = Cell(Roster.founding([member(1), member(2, Role.LEARNER)]))
+    cell = Cell(Membership.founding([member(1), member(2, Role.LEARNER)]))
     assert cell.reconfig(b"server.1=a:1:2:observer;3") == ErrorCode.BAD_ARGUMENTS
 
 
@@ -261,7 +261,7 @@ def test_a_cell_begins_with_the_configured_members() -> None:
         }
     )
     roster = configured_roster(config)
-    assert roster == Roster.founding([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
+    assert roster == Membership.founding([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
     table = founding_table(roster)
     assert table.voters == {1}
     assert table.addresses == {1: "a:2888", 2: "b:2888"}
@@ -270,12 +270,12 @@ def test_a_cell_begins_with_the_configured_members() -> None:
 
 
 def test_the_roster_is_decoded_when_the_tree_has_another(cell: Cell) -> None:
-    known = CellRoster(cell.house.tree)
+    known = TreeMembership(cell.house.tree)
     assert known.current == THREE
     assert known.current is known.current
     cell.reconfig(OBSERVER)
     assert known.current.raft_id(9) == 4
-    known.found(THREE)
+    known.bootstrap(THREE)
     assert known.current == THREE
 
 

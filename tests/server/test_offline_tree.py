@@ -9,14 +9,14 @@ import pytest
 from tests.tree.world import World
 from tests.zab_raft.replica.journal import member
 from znoded.feature_level import CURRENT
-from znoded.server.offline_tree import OfflineTree, read_stopped, seed_from_import
+from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import data_of
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
 
 NOW_US = 1_800_000_000 * 10**6
-THREE = Roster.founding(map(member, (1, 2, 3)))
+THREE = Membership.founding(map(member, (1, 2, 3)))
 
 
 def used() -> OfflineTree:
@@ -41,10 +41,19 @@ def test_only_a_restore_makes_watches_fire(origin: Origin, zxid: int, is_loss: b
     assert data_of(tree.nodes[CONFIG]) == b"%sversion=%x" % (THREE.text.encode(), zxid)
 
 
+def test_a_restore_begins_another_history_and_growing_does_not() -> None:
+    original, grown, restored, unrelated = used(), used(), used(), used()
+    grown.begin_cell(10, THREE, Origin.STANDALONE)
+    restored.begin_cell(10, Membership(), Origin.RESTORE)
+    unrelated.tree.cell_secret = b"of another cluster"
+    assert grown.history == original.history
+    assert len({original.history, restored.history, unrelated.history}) == 3
+
+
 def test_a_clusters_backup_names_no_members_when_it_is_restored_standalone() -> None:
     machine = used()
     machine.begin_cell(10, THREE, Origin.STANDALONE)
-    machine.begin_cell(11, Roster(), Origin.RESTORE)
+    machine.begin_cell(11, Membership(), Origin.RESTORE)
     assert (data_of(machine.tree.nodes[CONFIG]), machine.tree.roster, machine.zxid) == (b"", b"", NOW_US)
 
 

@@ -250,7 +250,7 @@ def test_a_pipeline_stops_being_parsed_while_its_replies_are_not_read(house: Hou
 
 
 def test_a_watcher_that_does_not_read_is_cut_off(house: House, client: Client) -> None:
-    limit_bytes = house.member.limits.queued_bytes_per_connection
+    limit_bytes = house.member.state.limits.queued_bytes_per_connection
     watcher = house.client()
     path = b"/" + b"n" * 100_000
     client.send(create(2, path))
@@ -299,6 +299,20 @@ def test_a_session_may_watch_only_so_much() -> None:
     assert client.replies() == [(1, -101), (2, -101), (3, -125), (4, -101)]
 
 
+@pytest.mark.parametrize(("limit", "most"), [("watches_per_session", 2), ("watch_bytes_per_session", 1024)])
+def test_a_watch_on_a_znode_that_is_there_has_the_same_limits(limit: str, most: int) -> None:
+    house = House(**{f"limits.{limit}": most})
+    client = house.client()
+    paths = [b"/" + letter * 511 for letter in (b"x", b"y", b"z")]
+    client.send(*[create(1, path) for path in paths])
+    house.replica.commit()
+    client.replies()
+    client.send(*[get_data(xid, path, watch=True) for xid, path in enumerate([*paths, paths[0]], 2)])
+    assert client.replies() == [(2, 0), (3, 0), (4, -125), (5, 0)]
+    assert house.member.watches.count_of(client.connection) == 2
+    assert house.member.limiter.hits[limit] == 1
+
+
 def big_node(house: House, client: Client) -> None:
     client.send(create(2, b"/big", b"x" * 1_000_000))
     house.replica.commit()
@@ -310,7 +324,7 @@ def test_large_reads_behind_a_write_wait_for_a_client_that_is_slow(house: House,
     client.send(set_data(3, b"/a"), *[get_data(xid, b"/big") for xid in range(4, 24)])
     client.transport.block()
     house.replica.commit()
-    assert client.connection.out_bytes < house.member.limits.queued_bytes_per_connection
+    assert client.connection.out_bytes < house.member.state.limits.queued_bytes_per_connection
     assert not client.is_closed
     client.transport.unblock()
     assert client.replies() == [(xid, 0) for xid in range(3, 24)]
@@ -333,7 +347,7 @@ def test_large_reads_between_writes_of_one_segment_are_answered(house: House, cl
     replies: list[tuple[int, int]] = []
     while house.replica.collected:
         house.replica.commit()
-        assert client.connection.out_bytes < 2 * house.member.limits.queued_bytes_per_connection
+        assert client.connection.out_bytes < 2 * house.member.state.limits.queued_bytes_per_connection
         client.transport.unblock()
         replies += client.replies()
         client.transport.block()
@@ -433,8 +447,8 @@ def test_a_client_that_missed_much_is_told_all_of_it(house: House, client: Clien
     path = b"/" + b"n" * 1_000
     client.send(create(2, path))
     house.replica.commit()
-    begin = house.member.zxid
-    count = house.member.limits.queued_bytes_per_connection // 1_000 + 10
+    begin = house.member.state.zxid
+    count = house.member.state.limits.queued_bytes_per_connection // 1_000 + 10
     for _ in range(count // 500 + 1):
         client.send(*[set_data(3, path) for _ in range(500)])
         house.replica.commit()

@@ -30,6 +30,12 @@ def is_polled(port: Port) -> bool:
     return port.doRead != before
 
 
+def port_of(house: House, listener: socket.socket, factory: object) -> Any:
+    return SimpleNamespace(
+        socket=listener, addressFamily=listener.family, socketType=listener.type, factory=factory, reactor=house.clock
+    )
+
+
 def test_a_port_for_tcp_is() -> None:
     assert is_polled(Port(0, ServerFactory()))
 
@@ -51,7 +57,7 @@ def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> Non
     made: list[ClientConnection] = []
 
     def make(_address: None) -> ClientConnection:
-        connection = ClientConnection(house.member)
+        connection = ClientConnection(house.member.connections)
         if not made:
             connection.connectionMade = lambda: 1 / 0  # type: ignore[method-assign, assignment, return-value]
         made.append(connection)
@@ -60,10 +66,10 @@ def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> Non
     clients = [socket.socket(), socket.socket()]
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
-        port = SimpleNamespace(socket=listener, factory=SimpleNamespace(buildProtocol=make), reactor=house.clock)
+        port = port_of(house, listener, SimpleNamespace(buildProtocol=make))
         for client in clients:
             client.connect(listener.getsockname())
-            poller._accept(cast(Any, port), lambda: None)
+            poller._accept(port, lambda: None)
     clients[1].sendall(b"ruok")
     for _ in range(1_000):
         poller.doRead()
@@ -79,14 +85,14 @@ def connected(house: House) -> tuple[socket.socket, PolledServer]:
     made: list[ClientConnection] = []
 
     def make(_address: None) -> ClientConnection:
-        made.append(ClientConnection(house.member))
+        made.append(ClientConnection(house.member.connections))
         return made[0]
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
-        port = SimpleNamespace(socket=listener, factory=SimpleNamespace(buildProtocol=make), reactor=house.clock)
+        port = port_of(house, listener, SimpleNamespace(buildProtocol=make))
         client.connect(listener.getsockname())
-        house.member.poller._accept(cast(Any, port), lambda: None)
+        house.member.poller._accept(port, lambda: None)
     return client, cast(PolledServer, made.pop().transport)
 
 
@@ -139,11 +145,11 @@ def test_a_busy_process_accepts_and_reads_more_than_one_batch(monkeypatch: pytes
     house = House(**{"limits.connections_per_address": 0})
     received: list[tuple[Any, bytes]] = []
     poller = SocketPoller(house.clock, received.extend)
-    factory = SimpleNamespace(buildProtocol=lambda _address: ClientConnection(house.member))
+    factory = SimpleNamespace(buildProtocol=lambda _address: ClientConnection(house.member.connections))
     with ExitStack() as sockets:
         listener = sockets.enter_context(socket.create_server(("127.0.0.1", 0), backlog=128))
         listener.setblocking(False)
-        port = cast(Any, SimpleNamespace(socket=listener, factory=factory, reactor=house.clock))
+        port = port_of(house, listener, factory)
         clients = [sockets.enter_context(socket.create_connection(listener.getsockname())) for _ in range(100)]
         poller._accept(port, lambda: None)
         assert len(house.member.admission) == polling.ACCEPT_LIMIT

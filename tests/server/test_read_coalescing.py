@@ -6,14 +6,14 @@ from typing import cast
 
 import pytest
 
-from znoded.server import read_coalescing as moderation
+from znoded.server import read_coalescing as coalescer
 from znoded.server.read_coalescing import (
     CROWD_CONNECTIONS,
     CROWD_LEFT_S,
     CROWD_WITHIN_S,
     ENOUGH_CONNECTIONS,
     REST_S,
-    Moderation,
+    ReadCoalescer,
     Received,
 )
 
@@ -21,14 +21,14 @@ CROWD = cast(Received, [(object(), b"request") for _ in range(CROWD_CONNECTIONS)
 
 
 class Surroundings:
-    """The member of a moderation, and its module `time`."""
+    """The member of a coalescer, and its module `time`."""
 
     def __init__(self) -> None:
         self.now_s = 1.0
         self.has_answered_all = True
         self.crowds: list[bool] = []
         self._events: list[Received | float] = []
-        self._moderation = Moderation(self._events.append, lambda: self.has_answered_all, self.crowds.append)
+        self._coalescer = ReadCoalescer(self._events.append, lambda: self.has_answered_all, self.crowds.append)
 
     def monotonic(self) -> float:
         return self.now_s
@@ -39,7 +39,7 @@ class Surroundings:
     def rests_behind(self, received: Received) -> bool:
         """What was received is served first in any case."""
         self._events.clear()
-        self._moderation.serve(received)
+        self._coalescer.serve(received)
         assert self._events in ([received], [received, REST_S])
         return REST_S in self._events
 
@@ -47,7 +47,7 @@ class Surroundings:
 @pytest.fixture
 def member(monkeypatch: pytest.MonkeyPatch) -> Surroundings:
     surroundings = Surroundings()
-    monkeypatch.setattr(moderation, "time", surroundings)
+    monkeypatch.setattr(coalescer, "time", surroundings)
     return surroundings
 
 
@@ -87,5 +87,5 @@ def test_it_tells_once_that_a_crowd_has_come_and_once_that_it_has_left(member: S
     member.rests_behind(CROWD)
     for told in ([True], [True, False], [True, False]):
         member.now_s += CROWD_LEFT_S * 0.6
-        member._moderation.expire_crowd()
+        member._coalescer.expire_crowd()
         assert member.crowds == told

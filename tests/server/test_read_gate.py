@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.server.harness import Client, House, close, get_data, ping
+from znoded.server.metrics import batching_metrics
 from znoded.server.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, ReadGate
 
 
@@ -17,11 +18,11 @@ class GatedHouse(House):
     def __init__(self, **keys: Any) -> None:
         super().__init__(**keys)
         self.rounds: list[Callable[[bool], None]] = []
-        self.member.gate = ReadGate(
+        self.member.gate = self.member.pipeline._gate = self.member.handshake._gate = ReadGate(
             self.clock,
             self.member.pipeline.serve,
             self.rounds.append,
-            lambda _connections: None,
+            lambda: None,
             self.member.config.batch_delays,
         )
 
@@ -150,7 +151,9 @@ def test_the_delay_of_a_round_is_measured_and_can_be_switched_off(batch_delays: 
     just_answered(house, CROWD_CONNECTIONS)[0].send(get_data(2, b"/"))
     assert len(house.rounds) == (not batch_delays)
     house.clock.advance(0.002)
-    assert house.member.figures.batch_delays_s()["read"] == pytest.approx(0.002 * batch_delays)
+    metrics = batching_metrics(house.member.gate, house.member.coalescer, None)
+    delays = {each.labels.get("kind"): each.value for each in metrics}
+    assert delays["read"] == pytest.approx(0.002 * batch_delays)
 
 
 def test_a_member_has_not_answered_all_while_a_read_or_a_write_waits(house: GatedHouse, client: Client) -> None:

@@ -11,11 +11,11 @@ from znoded.jute.ops import Op
 class Scene:
     def __init__(self, events=1):
         self.house = House()
-        self.now_ms = self.house.member.monotonic_ms()
-        self.house.member.monotonic_ms = lambda: self.now_ms
+        self.now_ms = self.house.member.state.monotonic_ms()
+        self.house.member.state.monotonic_ms = lambda: self.now_ms
         self.listener, self.writer = self.house.client(timeout_ms=9000), self.house.client()
         self.listener.send(request(1, Op.ADD_WATCH, string(b"/"), i4(1)))
-        self.seen_zxid = self.house.member.zxid
+        self.seen_zxid = self.house.member.state.zxid
         self.write(*(b"/%d" % number for number in range(events)))
 
     def write(self, *paths):
@@ -80,6 +80,6 @@ def test_no_receipt_goes_to_the_log_below_feature_level_2():
 def test_an_idle_listener_causes_no_writes():
     scene = Scene()
     scene.pings(5)
-    zxid = scene.house.member.zxid
+    zxid = scene.house.member.state.zxid
     scene.pings(50)
-    assert scene.house.member.zxid == zxid
+    assert scene.house.member.state.zxid == zxid

@@ -12,12 +12,12 @@ from tests.server.harness import House, create, ping, set_data
 from tests.server.test_cell_member import FollowersHouse
 from tests.server.test_polling import connected
 from znoded.jute.ops import Op
+from znoded.metrics.metric import monitor_values
 from znoded.server import new_sessions, pipeline
 from znoded.server.expiry_log import ADDRESSES, addresses_in
-from znoded.server.member_state import STORM_OUTSTANDING
+from znoded.server.limiter import STORM_OUTSTANDING
 from znoded.server.resumes import STORM_ATTACHES, STORM_WAITING
 from znoded.server.session_reports import sessions_in
-from znoded.status.figures import monitor_values
 from znoded.tree.commands import ATTACH, HEAD
 from znoded.tree.proposals import attach_session, new_term
 from znoded.tree.sessions import next_attach
@@ -71,12 +71,13 @@ def run(house, seconds, commits=True):
             house.replica.commit()
 
 
-def figure(house, name):
-    return monitor_values(house.member.figures.figures())[name]
+def metric(house, name):
+    return monitor_values(house.member.words.server.metrics())[name]
 
 
 def test_the_leader_hears_of_correct_passwords_at_once_and_in_one_report(house):
     *right, (wrong_id, _) = orphans(house, 10)
+    house.pass_time(0)
     reports(house)
     come_back(house, [*right, (wrong_id, b"x" * 16)])
     assert reports(house) == [{session_id for session_id, _ in right}]
@@ -98,7 +99,7 @@ def test_clients_that_are_ahead_share_one_confirmation_and_are_heard_before_it(h
     sessions = orphans(house, 50)
     house.replica.confirms = None
     reports(house)
-    clients = come_back(house, sessions, zxid=house.member.zxid + 1)
+    clients = come_back(house, sessions, zxid=house.member.state.zxid + 1)
     (confirmed,) = house.replica.asked
     assert reports(house) == [{session_id for session_id, _ in sessions}]
     house.client()  # which moves the zxid
@@ -118,13 +119,13 @@ def test_a_resume_is_reported_for_as_long_as_its_client_waits(house):
         assert set().union(*reports(house)) == {stays[0]}
     house.replica.commit()
     assert staying.established()
-    assert figure(house, "resumes_waiting") == 0
+    assert metric(house, "resumes_waiting") == 0
 
 
 def test_a_leader_does_not_expire_a_session_whose_attach_is_slow():
     house = House()
-    house.now_ms = house.member.monotonic_ms()
-    house.member.monotonic_ms = lambda: house.now_ms
+    house.now_ms = house.member.state.monotonic_ms()
+    house.member.state.monotonic_ms = lambda: house.now_ms
     resumed, _abandoned = orphans(house, 2)
     (client,) = come_back(house, [resumed])
     run(house, 15, commits=False)
@@ -140,7 +141,7 @@ def test_in_a_storm_new_sessions_wait_and_are_opened_slowly_in_order(house):
     crowd = arrive(house, [connect_request()] * 600)
     come_back(house, sessions[STORM_WAITING:])
     assert proposed(house) == {ATTACH: len(sessions)}
-    assert figure(house, "new_sessions_waiting") == 600
+    assert metric(house, "new_sessions_waiting") == 600
     run(house, 2, commits=False)  # the storm lasts, since the resumes wait
     assert proposed(house)[Op.CREATE_SESSION] == pytest.approx(2 * new_sessions.STORM_SESSIONS_PER_SECOND, abs=10)
     house.replica.commit()
@@ -148,8 +149,8 @@ def test_in_a_storm_new_sessions_wait_and_are_opened_slowly_in_order(house):
     assert has_session == sorted(has_session, reverse=True)
     run(house, 1.5)
     assert all(client.established() for client in crowd)
-    assert not house.member.has_storm
-    counts = [figure(house, name) for name in ("new_sessions_waiting", "new_sessions_delayed", "reconnect_storms")]
+    assert not house.member.availability.has_storm
+    counts = [metric(house, name) for name in ("new_sessions_waiting", "new_sessions_delayed", "reconnect_storms")]
     assert counts == [0, 600, 1]
     assert house.client().session_id
 
@@ -170,7 +171,7 @@ def test_the_queue_is_bounded_and_forgets_clients_that_gave_up():
     come_back(house, orphans(house, STORM_WAITING))
     crowd = arrive(house, [connect_request()] * 4)
     assert [client.is_closed for client in crowd] == [False, False, False, True]
-    assert house.member.limit_hits["new_sessions_waiting"] == 1
+    assert house.member.limiter.hits["new_sessions_waiting"] == 1
     crowd[0].drop()
     run(house, 0.1)
     assert len(house.member.sessions) == STORM_WAITING + 2
@@ -217,7 +218,7 @@ def test_one_client_that_reconnects_in_a_loop_is_no_storm(house):
         attach = next_attach(attach, 2, 0)
         house.replica.propose([attach_session(0, session_id, attach, 10_000)])
     house.replica.commit()
-    assert not house.member.has_storm
+    assert not house.member.availability.has_storm
 
 
 def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
@@ -242,10 +243,10 @@ def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
 def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, monkeypatch):
     monkeypatch.setattr(pipeline, "PASS_S", -1)
     *restoring, pinging = (house.client() for _ in range(6))
-    set_watches = request(-8, Op.SET_WATCHES, i8(house.member.zxid), strings(), strings(b"/later"), strings())
+    set_watches = request(-8, Op.SET_WATCHES, i8(house.member.state.zxid), strings(), strings(b"/later"), strings())
     received = [(client.connection, set_watches + ping()) for client in restoring] + [(pinging.connection, ping())]
     with monkeypatch.context() as busy:
-        busy.setattr(house.member.turns, "_go_on", lambda: None)
+        busy.setattr(house.member.scheduler, "_go_on", lambda: None)
         house.member.pipeline.serve(received)
         assert pinging.replies() == [(-2, 0)]
         pinging.drop()
@@ -254,7 +255,7 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, 
         run(house, 1)
         assert set().union(*reports(house)) == {client.session_id for client in restoring}
         assert not any(client.replies() for client in restoring)
-    house.member.turns._go_on()
+    house.member.scheduler._go_on()
     run(house, 0.02)
     house.client().send(create(1, b"/later"))
     house.replica.commit()

@@ -26,7 +26,7 @@ class RecordedReplica(HandReplica):
         RecordedReplica.starts += 1
         self.term = RecordedReplica.starts
         self._index = len(self.log)
-        self.machine.apply_batch(1, list(self.log))
+        self.application().machine.apply_batch(1, list(self.log))
         return super().start()
 
     def commit(self, count: int | None = None) -> None:
@@ -43,8 +43,8 @@ def recorded_log(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def pass_time(house: House, time_ms: int) -> None:
     """Let the member's clock go on, and its timer of silent sessions fire."""
-    now_ms = house.member.monotonic_ms() + time_ms
-    house.member.monotonic_ms = lambda: now_ms  # type: ignore[method-assign]
+    now_ms = house.member.state.monotonic_ms() + time_ms
+    house.member.state.monotonic_ms = lambda: now_ms  # type: ignore[method-assign]
     house.member._housekeeping._last_look_ms = now_ms
     house.member._housekeeping._end_silent_sessions()
     house.clock.advance(HEARING_S)
@@ -123,9 +123,9 @@ def test_a_client_that_was_not_served_in_time_is_heard_before_its_session_ends()
     """The process was busy or stopped, and what clients sent meanwhile is served after the timer."""
     house = House()
     client = house.client(timeout_ms=4_000)
-    now_ms = house.member.monotonic_ms() + 7_000
+    now_ms = house.member.state.monotonic_ms() + 7_000
     with (
-        mock.patch.object(house.member, "monotonic_ms", return_value=now_ms),
+        mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms),
         mock.patch("time.monotonic", return_value=now_ms / 1000),
     ):
         house.member._housekeeping._last_look_ms = now_ms
@@ -140,8 +140,8 @@ def test_a_client_is_not_answered_any_more_once_its_session_is_to_end() -> None:
     """It would take an answer for a sign that it has the session for another timeout."""
     house = House()
     client = house.client(timeout_ms=4_000)
-    now_ms = house.member.monotonic_ms() + 7_000
-    with mock.patch.object(house.member, "monotonic_ms", return_value=now_ms):
+    now_ms = house.member.state.monotonic_ms() + 7_000
+    with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms):
         house.member._housekeeping._last_look_ms = now_ms
         house.member._housekeeping._end_silent_sessions()
         house.clock.advance(HEARING_S)
@@ -156,9 +156,9 @@ def test_a_session_does_not_end_while_a_pause_is_not_over_for_its_client() -> No
     """The process was stopped between the tick and the decision, and what clients sent is served after that."""
     house = House()
     client = house.client(timeout_ms=4_000)
-    now_ms = house.member.monotonic_ms() + 7_000
+    now_ms = house.member.state.monotonic_ms() + 7_000
     housekeeping = house.member._housekeeping
-    with mock.patch.object(house.member, "monotonic_ms", return_value=now_ms) as clock:
+    with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms) as clock:
         housekeeping._last_look_ms = now_ms
         housekeeping._end_silent_sessions()
         clock.return_value += 5 * house.member.config.tick_ms
@@ -189,9 +189,9 @@ def test_no_timer_is_left_when_a_member_with_a_short_tick_stops(tick_ms: int) ->
 
 def let_time_pass(house: House, step_s: float, steps: int) -> None:
     """Let the timers fire, which see the time of the test's clock."""
-    start_ms = house.member.monotonic_ms()
+    start_ms = house.member.state.monotonic_ms()
     start_s = house.clock.seconds()
-    house.member.monotonic_ms = lambda: start_ms + round((house.clock.seconds() - start_s) * 1000)  # type: ignore[method-assign]
+    house.member.state.monotonic_ms = lambda: start_ms + round((house.clock.seconds() - start_s) * 1000)  # type: ignore[method-assign]
     for _ in range(steps):
         house.clock.advance(step_s)
         house.replica.commit()

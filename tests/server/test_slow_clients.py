@@ -189,7 +189,7 @@ def test_one_that_waits_for_its_writes_goes_on_although_an_overtaken_expiry_had_
     client.transport.block()
     house.replica.commit()
     earlier = client.connection.attach - 1
-    house.member.propose(expire_session(0, client.session_id, earlier, house.replica.term))
+    house.member.backend.propose([expire_session(0, client.session_id, earlier, house.replica.term)])
     house.replica.commit()
     client.transport.unblock()
     house.clock.advance(0)

@@ -15,9 +15,10 @@ from tests.server_process import ROOT
 from tests.tree.test_tenant_policy import PEM
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.server import tenant_figures
-from znoded.server.tenancy import TICK_S
-from znoded.status.prometheus import FigureCollector
+from znoded.status.prometheus import MetricCollector
+from znoded.tenants import metrics as tenant_metrics
+from znoded.tenants.tenancy import TICK_S
+from znoded.zab_raft.peers.wire import FrameKind
 
 PONG, FULL = (-2, 0), ErrorCode.QUOTA_EXCEEDED
 
@@ -42,7 +43,7 @@ def cluster_of(count, **policy):
         house.replica.standalone = False
         others = [other.member for other in houses if other is not house]
         house.replica.tell_members = lambda report, number=number, others=others: [
-            member.usage_reported(number, report) for member in others
+            member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
         ]
     return houses
 
@@ -216,12 +217,12 @@ def test_the_api_says_what_is_wrong_with_a_policy():
 
 
 def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
-    monkeypatch.setattr(tenant_figures, "TENANTS_EXPORTED", 1)
+    monkeypatch.setattr(tenant_metrics, "TENANTS_EXPORTED", 1)
     house, name = house_with(), 'a"} 1 \\ é'
     house.policy(name.encode(), writes_per_second=1)
     house.root.send(create(1, f"/{name}".encode()), set_data(2, f"/{name}".encode()))
     registry = CollectorRegistry()
-    registry.register(FigureCollector(lambda: tenant_figures.tenant_figures(house.member)))
+    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(house.member.tree, house.member.tenancy)))
     samples = [
         each for family in text_string_to_metric_families(generate_latest(registry).decode()) for each in family.samples
     ]

@@ -6,21 +6,15 @@ Each place is tried at a znode that exists and at one that does not, and both mu
 from __future__ import annotations
 
 import json
-from types import SimpleNamespace
 from urllib.parse import urlencode
 
 import pytest
-from twisted.web.resource import Resource
 
+from tests.admin.harness import Admin
 from tests.api.harness import HttpClient
 from tests.jute.factory import acl, i4, i8, multi, request, string, strings, vector
 from tests.server.harness import OPEN_ACL, create, get_data, set_data
 from tests.server.tenants import POLICIES, TenantHouse, identity
-from znoded.access.operator import OperatorAccess
-from znoded.admin.connections import OperatorSite
-from znoded.admin.sessions import Sessions
-from znoded.admin.znodes import Znodes
-from znoded.api.page_routes import PageRoutes
 from znoded.api.schema import DOCUMENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -64,20 +58,17 @@ PATHLESS_OPS = {Op.SYNC, Op.PING, Op.WHO_AM_I, Op.CHECK_WATCHES, Op.REMOVE_WATCH
 class Scene(TenantHouse):
     """Each place has a value, an ephemeral, a lock and a past, all from before the policy and with the open ACL."""
 
-    def __init__(self, tmp_path):
+    def __init__(self):
         super().__init__()
         self.write(*(create(1, top) for top in (b"/zookeeper/lock_delay", b"/t", b"/t/config")))
         self.write(create(1, b"/zookeeper/lock_delay/t"), create(1, b"/zookeeper/quota/t"))
-        self.began = self.member.zxid
+        self.began = self.member.state.zxid
         for path in PLACES:
             self.write(create(1, path, b"old"), create(1, path + b"/x__lock__", flags=3), set_data(1, path, b"new"))
-        self.past = self.member.zxid - 1
+        self.past = self.member.state.zxid - 1
         roles = {role: [identity(role)] for role in ("reader", "writer", "admin")}
         self.policy(roles=roles, prefixes={"/t/config": {"roles": {"writer": [identity("deploy")]}}})
-        access, pages = OperatorAccess(str(tmp_path), self.member.config.auth), Resource()
-        for name, routes in ((b"znode", Znodes), (b"sessions", Sessions), (b"page", PageRoutes)):
-            pages.putChild(name, routes(self.member, self.clock, access))
-        self.admin = SimpleNamespace(site=OperatorSite(pages, self.clock, "admin", 1000))
+        self.admin = Admin.of(self)
 
     def wire(self, client, op, record):
         client.send(request(1, op, record))
@@ -95,8 +86,8 @@ class Scene(TenantHouse):
 
 
 @pytest.fixture
-def scene(tmp_path):
-    return Scene(tmp_path)
+def scene():
+    return Scene()
 
 
 def cases(user):
@@ -104,7 +95,8 @@ def cases(user):
 
 
 def test_the_tables_have_every_op(scene):
-    assert {*Answers(scene.member).by_op, *WRITES, Op.CHECK} == {*WIRE, *OTHER_OPS, *PATHLESS_OPS}
+    answers = Answers(scene.member.state, limiter=None, backend=None, receipts=None)
+    assert {*answers.by_op, *WRITES, Op.CHECK} == {*WIRE, *OTHER_OPS, *PATHLESS_OPS}
     pathless = {"session/create", "session/keepalive", "session/close", "openapi.json", "lock/release"}
     tried = {route for _, route, _ in api_requests("/", "", 0)} | {"watch", "election/observe"}
     assert {path.removeprefix("/v1/") for path in DOCUMENT["paths"]} == tried | pathless
@@ -179,7 +171,9 @@ def test_each_route(scene, user):
             assert status != 400, answer
             assert has >= needs or scene.state() == before
         gets = [("watch", {"key": key}), ("watch", {"prefix": key}), ("election/observe", {"election": key})]
-        gets += [(route, {"path": key}) for route in ("/znode/history", "/page/znode", "/page/children", "/page/lock")]
+        gets += [
+            (route, {"path": key}) for route in ("/znode/history", "/ui/api/znode", "/ui/api/children", "/ui/api/lock")
+        ]
         gets += [(route, {"path": key, "revision": scene.past}) for route in ("/znode", "/znode/children")]
         for route, query in gets:
             client = scene.http(user, route, **query)
@@ -218,10 +212,10 @@ def test_lists_and_counts_leave_out_what_is_forbidden(scene, user):
     scene.write(create(1, b"/t/config/more"))
     assert counts == [scene.wire(client, Op.GET_ALL_CHILDREN_NUMBER, string(path))[-4:] for path in (b"", b"/", b"/t")]
     is_member = user in PLACES[b"/t/hidden"]
-    for route in ("/sessions", "/page/locks"):
+    for route in ("/sessions", "/ui/api/locks"):
         shown = scene.http(user, route).transport.value()
         assert (b"hidden" in shown, b"veiled" in shown) == (is_member, False), route
-    assert len(scene.http(user, "/page/tenants").answer()[1]["tenants"]) == is_member
+    assert len(scene.http(user, "/ui/api/tenants").answer()[1]["tenants"]) == is_member
     listed = {child["name"]: child for child in scene.http(user, "list", key="/").answer()[1]["children"]}
     assert (listed["t"]["item"] is not None) == is_member
     assert (scene.wire(client, Op.GET_DATA, string(POLICIES + b"/t") + b"\0")[-4:] == NO_AUTH) == (user != "admin")
@@ -262,6 +256,6 @@ def test_only_the_admin_role_sees_the_hashes_in_an_acl(scene):
     entries = vector(acl(31, b"world", b"anyone"), acl(1, b"digest", b"u:HASH"))
     scene.wire(scene.root, Op.SET_ACL, string(b"/t") + entries + i4(-1))
     for user in ("writer", "admin"):
-        shown = [scene.http(user, route, path="/t").transport.value() for route in ("/znode", "/page/znode")]
+        shown = [scene.http(user, route, path="/t").transport.value() for route in ("/znode", "/ui/api/znode")]
         shown.append(scene.wire(scene.user(user), Op.GET_ACL, string(b"/t")))
         assert [b"HASH" in each for each in shown] == [user == "admin"] * 3

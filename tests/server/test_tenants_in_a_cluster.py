@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 from kazoo.exceptions import BadArgumentsError, NoAuthError, QuotaExceededError
@@ -11,18 +10,12 @@ from kazoo.exceptions import BadArgumentsError, NoAuthError, QuotaExceededError
 from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
 from tests.server.tenants import identity
+from tests.support.waiting import wait_until
 from tests.tree.test_tenant_policy import PEM
 
 pytestmark = pytest.mark.slow
 
 APP = {"auth_data": [("digest", "app:pw")]}
-
-
-def until(holds):
-    deadline_s = time.monotonic() + 60
-    while not holds():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
 
 
 def is_watch_refused(client, path):
@@ -41,10 +34,10 @@ def test_a_policy_holds_at_every_member(tmp_path):
     )
     with CellProcesses(tmp_path, lambda _number: toml) as cell:
         arguments = "tenant", "set", "t", "--file", "-", "--auth", "digest:super:pw"
-        until(lambda: Znoded(cell.addresses)(*arguments, stdin=policy.encode()).status == 0)  # at feature level 2
+        wait_until(lambda: Znoded(cell.addresses)(*arguments, stdin=policy.encode()).status == 0)  # at feature level 2
         with connected(cell[0].address, **APP) as first, connected(cell[1].address, **APP) as second:
             first.exists("/t/watched", watch=lambda _event: None)
-            until(lambda: is_watch_refused(second, "/t/other"))
+            wait_until(lambda: is_watch_refused(second, "/t/other"))
             with pytest.raises(BadArgumentsError):
                 second.set("/t", PEM % b"")
             second.create("/t/last")

@@ -7,6 +7,7 @@ import gc
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 
 from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import Simulation, run
@@ -19,6 +20,7 @@ def main(run: Callable[..., Simulation]) -> None:
     parser.add_argument("--seeds", type=int, nargs=2, metavar=("FIRST", "COUNT"))
     parser.add_argument("--stop", action="store_true", help="at the first seed that fails")
     parser.add_argument("--proxies", action="store_true", help="skip the seeds that have no proxies")
+    parser.add_argument("--jobs", type=int, default=1, help="share the seeds between so many processes")
     arguments = parser.parse_args()
     if arguments.seed is not None:
         simulation = run(arguments.seed, show=True)
@@ -26,17 +28,17 @@ def main(run: Callable[..., Simulation]) -> None:
     else:
         first, count = arguments.seeds or (0, 100)
         seeds = [seed for seed in range(first, first + count) if not arguments.proxies or has_proxies(seed)]
-        sys.exit(try_seeds(run, seeds, arguments.stop))
+        shares = [(run, seeds[job :: arguments.jobs], arguments.stop) for job in range(arguments.jobs)]
+        with ProcessPoolExecutor(arguments.jobs) as pool:
+            sys.exit(any([*pool.map(try_seeds, *zip(*shares, strict=True))]))
 
 
 def try_seeds(run: Callable[..., Simulation], seeds: list[int], stop: bool) -> bool:
     """Run these seeds, and say which fail. True if any did."""
     failed = 0
     began_s = time.process_time()
-    gc.disable()
-    for place, seed in enumerate(seeds):
-        if not place % 20:
-            gc.collect()
+    gc.freeze()  # each run collects garbage, and need not look at the modules
+    for seed in seeds:
         try:
             run(seed)
         except Violation as violation:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
 from znoded.api.backend import Backend
 from znoded.api.errors import ApiError
@@ -24,11 +25,16 @@ from znoded.api.items import Fields
 from znoded.api.lock_operations import LockOperations
 from znoded.api.locks import Locks
 from znoded.api.operations import Operations
+from znoded.daemon.native_api import api_backend
 from znoded.tree.acl import SUPER
 
 if TYPE_CHECKING:
-    from tests.simulation.streams import StreamSimulation
+    from tests.simulation.proxies import Server
+    from tests.simulation.simulation import Simulation
 
+#: The share of runs with such clients.
+ODDS = 0.25
+HOLDERS = 2
 LOCK = "/api-lock"
 IDENTITIES = (SUPER, (b"ip", b"127.0.0.1"))
 LATENCY_S = 0.002
@@ -44,16 +50,45 @@ class Routes:
     """The operations of one process."""
 
     def __init__(self, backend: Backend) -> None:
+        self.backend = backend
         sessions, locks = Operations(backend), LockOperations(backend, Locks(backend))
         self.create, self.keepalive = sessions.session_create, sessions.session_keepalive
         self.acquire, self.release = locks.lock_acquire, locks.lock_release
 
 
+class ApiHolders:
+    """The holders of a run, if it has any, and the native API of each process."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.are_wanted = random.Random(f"{simulation.seed} holders").random() < ODDS
+        self.holders: list[Holder] = []
+        self.last_token = 0
+        self._routes: dict[Process | None, Routes] = {}
+
+    def start(self) -> None:
+        self.holders = [Holder(self._simulation, self, number) for number in range(HOLDERS * self.are_wanted)]
+
+    def restart(self) -> None:
+        """As the manual asks after a restore: a holder's lease may be one of the lost writes. Tokens still grow."""
+        for holder in self.holders:
+            holder.forget_session()
+
+    def routes_of(self, server: Server) -> Routes:
+        """Called by its process. The API starts with its first use, so that other runs do not pay for it."""
+        if server.process not in self._routes:
+            backend = api_backend(server.member)
+            backend.start()
+            self._routes[server.process] = Routes(backend)
+        return self._routes[server.process]
+
+
 class Holder:
     """When it does not know what became of a request for the lock, it lets its session expire and opens another."""
 
-    def __init__(self, simulation: StreamSimulation, number: int) -> None:
+    def __init__(self, simulation: Simulation, api: ApiHolders, number: int) -> None:
         self._simulation = simulation
+        self._api = api
         self._world = simulation.world
         self._name = f"holder {number}"
         self._chance = random.Random(f"{simulation.seed} {self._name}")
@@ -76,14 +111,14 @@ class Holder:
             if not outcome.called:
                 outcome.callback(result)
 
-        def serve(routes: Routes) -> None:
+        def serve(server: Server) -> None:
+            routes = self._api.routes_of(server)
             working = Deferred.fromCoroutine(getattr(routes, route)(asked, IDENTITIES)).addErrback(self._code_of)
             working.addCallbacks(lambda result: world.at(LATENCY_S, self._name, partial(answer, result)), self._failed)
 
         server = simulation.some_server(self._chance, lambda each: each.is_listening and each.has_entered)
         if server is not None and server.process is not None:
-            serving = partial(serve, simulation.routes[server.number])
-            world.at(LATENCY_S, self._name, partial(server.process.run, serving))
+            world.at(LATENCY_S, self._name, partial(server.process.run, partial(serve, server)))
         world.at(PATIENCE_S, self._name, partial(answer, "no answer"))
 
     @staticmethod
@@ -99,8 +134,11 @@ class Holder:
 
     # ---- its session
 
-    def _begin(self) -> None:
+    def forget_session(self) -> None:
         self._secret, self._token, self._lease_ends_s = "", 0, 0.0
+
+    def _begin(self) -> None:
+        self.forget_session()
         if not self._simulation.is_calm:
             self._ask("create", {"timeout_ms": self._timeout_ms}, self._created)
 
@@ -128,22 +166,22 @@ class Holder:
     # ---- the lock
 
     def _acquire(self) -> None:
-        if self._simulation.is_calm:
+        if self._simulation.is_calm or not self._secret:
             self._begin()
         else:
             self._ask("acquire", {"session": self._secret, "lock": LOCK, "timeout_ms": WAIT_MS}, self._acquired)
 
     def _acquired(self, answer: Fields | str) -> None:
-        simulation = self._simulation
+        api = self._api
         if isinstance(answer, str):
             self._later(self._acquire if answer == "lock_timeout" else self._begin)
             return
         token = answer["token"]
         if self._world.now_s < self._lease_ends_s:
-            require(not any(each.holds for each in simulation.holders), "F2", f"token {token} while the lock is held")
-            require(token > simulation.last_token, "F1", f"token {token} after {simulation.last_token}")
-            self._token = simulation.last_token = token
-            simulation.reached["API lock held"] += 1
+            require(not any(each.holds for each in api.holders), "F2", f"token {token} while the lock is held")
+            require(token > api.last_token, "F1", f"token {token} after {api.last_token}")
+            self._token = api.last_token = token
+            self._simulation.reached["API lock held"] += 1
         # Now and then it stops without a release, and holds the lock for as long as its lease lasts.
         if self._chance.random() < 0.2:
             self._secret = ""
@@ -153,7 +191,10 @@ class Holder:
 
     def _release(self, token: int) -> None:
         self._token = 0
-        self._ask("release", {"session": self._secret, "lock": LOCK, "token": token}, self._released)
+        if self._secret:
+            self._ask("release", {"session": self._secret, "lock": LOCK, "token": token}, self._released)
+        else:
+            self._begin()
 
     def _released(self, answer: Fields | str) -> None:
         self._later(self._begin if isinstance(answer, str) else self._acquire)

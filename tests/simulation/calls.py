@@ -37,8 +37,8 @@ class Call:
     """One request, and what became of it. `began` and `ended` are places in the order of all that clients saw."""
 
     __slots__ = (
-        "began", "began_alone", "began_s", "body", "client", "data", "ended", "error", "flags", "floor", "number", "op",
-        "parts", "path", "record", "version", "watch", "xid", "zxid",
+        "began", "began_alone", "began_s", "body", "client", "data", "ended", "error", "flags", "floor", "is_forbidden",
+        "number", "op", "parts", "path", "record", "seen_zxid", "version", "watch", "xid", "zxid",
     )  # fmt: skip
 
     def __init__(self, op: int, record: bytes, path: bytes = b"") -> None:
@@ -54,6 +54,10 @@ class Call:
         self.watch: WatchKind | None = None
         self.parts: tuple[Call, ...] = ()
         self.floor = 0
+        #: The newest zxid that its client had seen when it was sent.
+        self.seen_zxid = 0
+        #: Of a read: its client had no role for it in the state that it was answered from.
+        self.is_forbidden = False
         self.began = 0
         self.began_s = 0.0
         #: No other request of its connection was unanswered.
@@ -146,6 +150,9 @@ def reconfig(joining: bytes | None, leaving: bytes | None) -> Call:
 
 def check_read(call: Call, state: State) -> None:
     """The answer to a read is what the state has."""
+    require((call.error == ErrorCode.NO_AUTH) == call.is_forbidden, "T1", f"{call}, against the roles")
+    if call.is_forbidden:
+        return
     node = state.nodes.get(call.path)
     if node is None:
         require(call.error == ErrorCode.NO_NODE, "R1", f"{call}, and there was no such node")

@@ -8,22 +8,29 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from tests.jute.factory import frame, i4, i8, request, string
+from tests.jute.factory import request
 from tests.simulation import calls
 from tests.simulation.calls import READS, Call, WatchKind
 from tests.simulation.line import Line
+from tests.simulation.reference import NOT_ADMITTED
+from tests.simulation.tenants import identity_of, login_of
 from tests.simulation.watch_book import WatchBook
+from tests.support.codec import Session, connect_request, connect_response_of
 from tests.zab_raft.core.history import require
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import NOTIFICATION_XID, PING_XID, CreateFlags, Op
 from znoded.jute.primitives import Reader
+from znoded.tree import acl
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 HANDSHAKE_PATIENCE_S = 1.0
+BURST_WRITES = 20
+BURST_VALUE_BYTES = 3000
 REGISTERS = (b"/r0", b"/r1")
 SUPER = b"super:test"
 
@@ -45,12 +52,16 @@ class Client:
         #: How many writes its present session has sent.
         self.writes_sent = 0
         self.wants_to_close = False
+        self.paused_until_s = 0.0
         self._password = bytes(16)
         self._last_zxid = 0
         self._line_zxid = 0
         self._is_open = False
         self._pending: deque[Call] = deque()
-        self._book = WatchBook(simulation.reference, f"client {number}")
+        self._tenant = simulation.features.tenant
+        identities = (acl.SUPER,) if is_admin else (identity_of(number),)
+        self._read_verdicts = partial(simulation.features.rules.read_verdicts, identities)
+        self._book = WatchBook(simulation.reference, f"client {number}", self._read_verdicts)
         self._xid = 0
         self._calls = 0
         self._sent_s = 0.0
@@ -71,6 +82,9 @@ class Client:
     def is_idle(self) -> bool:
         return self._is_open and not self._pending
 
+    def restores_watch_in(self, top: bytes) -> bool:
+        return any(call.op == Op.SET_WATCHES2 and top in call.record for call in self._pending)
+
     # ---- connections
 
     def _connect(self) -> None:
@@ -83,8 +97,7 @@ class Client:
         line = self.simulation.line(machine, self._frame, self._lost)
         self.line = line
         self._is_open = False
-        password = string(self._password)
-        line.send(frame(i4(0), i8(self._last_zxid), i4(self.timeout_ms), i8(self.session_id), password, b"\0"))
+        line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
         self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
 
     def _look_at_handshake(self, line: Line) -> None:
@@ -115,9 +128,7 @@ class Client:
 
     def _respond(self, payload: bytes) -> None:
         """The server's first frame."""
-        reader = Reader(payload)
-        reader.int()
-        timeout_ms, session_id, password = reader.int(), reader.long(), reader.buffer() or b""
+        timeout_ms, session_id, password = connect_response_of(payload)
         line = self.line
         assert line is not None
         if not timeout_ms:
@@ -129,14 +140,18 @@ class Client:
             self.writes_sent = 0
         require(self.session_id in (0, session_id), "X6", f"client {self.number} is given another session")
         self.session_id, self._password = session_id, password
+        self.timeout_ms = min(self.timeout_ms, timeout_ms)
         self._is_open = True
         self._line_zxid = 0
         self._heard_s = self.world.now_s
         self.simulation.attached(self, line)
+        self.simulation.features.connected.served(self)
         if self.is_serializable:
             self._ask(calls.auth(b"reads", b"serializable"))
         if self.is_admin:
             self._ask(calls.auth(b"digest", SUPER))
+        elif self._tenant.exists:
+            self._ask(calls.auth(b"digest", login_of(self.number)))
         again = self._book.connected(self._last_zxid)
         if again is not None:
             self._ask(again)
@@ -156,7 +171,7 @@ class Client:
         if self._is_open and len(self._pending) < 4 and not self.simulation.is_quiet:
             for _ in range(self.world.chance.choice((1, 1, 1, 2, 4))):
                 if self._is_open:
-                    self._ask(self._drawn())
+                    self._ask(self._tenant.drawn(self, self._value()) or self._drawn())
         self._act_later()
 
     def ask_reconfig(self, joining: bytes | None, leaving: bytes | None) -> bool:
@@ -165,10 +180,10 @@ class Client:
             self._ask(calls.reconfig(joining, leaving))
         return self._is_open
 
-    def ask_to_settle(self) -> None:
-        """A write and a read that see what is left in the end."""
-        self._ask(calls.set_data(REGISTERS[0], self._value()))
-        self._ask(calls.read(Op.GET_DATA, REGISTERS[0], False))
+    def ask_burst(self) -> None:
+        """More at once than a log segment holds. The znode does not exist, so the tree stays small."""
+        for _ in range(BURST_WRITES * self._is_open):
+            self._ask(calls.set_data(b"/burst", self._value().ljust(BURST_VALUE_BYTES)))
 
     def _value(self) -> bytes:
         return b"%d.%d" % (self.number, self._calls)
@@ -218,7 +233,7 @@ class Client:
             call.xid = self._xid
         self._calls += 1
         call.client, call.number = self.number, self._calls
-        call.floor = self.simulation.visible
+        call.floor, call.seen_zxid = self.simulation.visible, self._last_zxid
         call.began = self.simulation.next_place()
         call.began_s, call.began_alone = self.world.now_s, not self._pending
         self.wants_to_close |= call.op == Op.CLOSE_SESSION
@@ -240,12 +255,14 @@ class Client:
             return
         reader = Reader(payload)
         xid, zxid, error = reader.int(), reader.long(), reader.int()
+        if error not in NOT_ADMITTED:
+            self.simulation.features.connected.served(self)
         if xid == NOTIFICATION_XID:
             event_type, _, path = reader.int(), reader.int(), reader.ustring() or b""
             self._book.notified(zxid, event_type, path, self._line_zxid)
             return
         require(bool(self._pending), "X1", f"client {self.number} asked for nothing and is answered {xid}")
-        call = self._pending.popleft()
+        call = self._next_answered(xid)
         require(call.xid == xid, "X1", f"{call}: its answer is {xid}, it was asked as {call.xid}")
         call.zxid, call.error, call.body = zxid, error, payload[reader.position :]
         call.ended = self.simulation.next_place()
@@ -258,19 +275,35 @@ class Client:
         self.answered += xid != PING_XID
         self._answered(call)
 
+    def _next_answered(self, xid: int) -> Call:
+        """The oldest request; only a ping may overtake, and only what a tenant's rate holds back."""
+        call = self._pending[0]
+        if xid == PING_XID != call.xid:
+            ahead = list(takewhile(lambda each: each.xid != PING_XID, self._pending))
+            if len(ahead) < len(self._pending) and any(map(self._tenant.may_delay, ahead)):
+                self.simulation.reached["request delayed by a rate"] += 1
+                call = self._pending[len(ahead)]
+        self._pending.remove(call)
+        return call
+
     def _answered(self, call: Call) -> None:
         if call.op == Op.SET_WATCHES2:
             require(not call.error, "X7", f"{call}")
-            self._book.set_again(call.zxid, self.line.connection.member.tree.history.oldest)
+            self._book.set_again(call.zxid, self.line.connection.server.pipeline._tree.history.oldest)
         elif call.is_write:
             self.simulation.write_answered(self, call)
+            self._tenant.write_answered(call, self.line.process)
         elif call.op in READS:
+            call.is_forbidden = True not in self._read_verdicts(call.path, call.zxid, call.zxid)
             self.simulation.read_answered(self, call)
             self._remember(call)
         elif call.op == Op.SYNC:
             require(call.zxid >= call.floor, "R1", f"{call}, and {call.floor} had been seen before")
         elif call.op == Op.ADD_WATCH and call.watch is not None:
-            self._book.arm(call.watch, call.path, call.zxid)
+            may_read = True in self._read_verdicts(call.path, call.zxid, call.zxid)
+            require(call.error == (ErrorCode.OK if may_read else ErrorCode.NO_AUTH), "T1", f"{call}")
+            if may_read:
+                self._book.arm(call.watch, call.path, call.zxid)
         if call.op == Op.CLOSE_SESSION and not call.error:
             self._end_session()
 

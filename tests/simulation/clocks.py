@@ -41,6 +41,10 @@ class Clocks:
     def first_offset_s(self) -> float:
         return self._chance.choice(OFFSETS_S) if self._is_skewed else 0.0
 
+    def history_lost(self) -> None:
+        """A path may name an earlier TTL node again."""
+        self._created_s.clear()
+
     def look(self, machine: Machine) -> None:
         """Something happened in the machine's process."""
         self._offsets_s[machine.number].add(machine.wall_offset_s)

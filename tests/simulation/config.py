@@ -15,9 +15,9 @@ SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 
 
 def member_config(
-    number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble, backlog_bytes: int
+    number: int, roles: Mapping[int, str], directory: Path, trouble: Trouble, backlog_bytes: int, reconfig: bool
 ) -> Config:
-    """The configuration of one member; `roles` has all that it names, by their numbers."""
+    """The configuration of one member; `roles` has all that it names, by their numbers; none if standalone."""
     members = {
         str(each): {"peer": f"127.0.0.1:{2000 + each}", "client": f"127.0.0.1:{3000 + each}", "role": role}
         for each, role in sorted(roles.items())
@@ -28,10 +28,12 @@ def member_config(
             "data_dir": str(directory / f"member-{number}"),
             "tick_ms": TICK_MS,
             "admin": {},
+            "proxy": {} if members else {"listen": f"tcp:{2000 + number}"},
             "auth": {"super_digest": SUPER_DIGEST},
             "limits": {"connections_per_address": 0},
-            "tree": {"reconfig": True, "sweep_interval_ms": 1000},
-            "cell": {"members": members, "heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},
+            "tree": {"reconfig": reconfig, "sweep_interval_ms": 1000},
+            "cell": ({"members": members} if members else {})
+            | {"heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS},
         }
     )
     # Smaller than anybody could want them.
@@ -61,6 +63,7 @@ def number_at(address: str) -> int:
     return int(address.rpartition(":")[2]) - 2000
 
 
-def server_line(number: int, role: str) -> bytes:
-    """What a reconfig names a joining member by; `role` is in ZooKeeper's words."""
-    return f"server.{number}=127.0.0.1:{2000 + number}:{2000 + number}:{role};127.0.0.1:{3000 + number}".encode()
+def server_line(number: int, role: str) -> str:
+    """What a reconfig names a joining member by; `role` is "voter" or "learner"."""
+    word = "participant" if role == "voter" else "observer"
+    return f"server.{number}=127.0.0.1:{2000 + number}:{2000 + number}:{word};127.0.0.1:{3000 + number}"

@@ -154,11 +154,12 @@ class WorldLogThread:
 
 
 class WorldPool:
-    """The thread of one process that stores checkpoints: what it is to do is done a little later, all at once."""
+    """The thread of one process that stores checkpoints: what it is to do is done a little later, in order."""
 
     def __init__(self, process: Process, disk: Disk) -> None:
         self._process = process
         self._disk = disk
+        self._tasks: deque[tuple[Callable[[bool, Any], None], Callable[..., Any], Any]] = deque()
 
     def start(self) -> None: ...
 
@@ -168,12 +169,14 @@ class WorldPool:
         self, on_result: Callable[[bool, Any], None], call: Callable[..., Any], *arguments: Any
     ) -> None:
         delay_s = self._process.world.chance.uniform(0.001, 0.05)
-        self._process.at(delay_s, partial(self._work, on_result, call, arguments), f"{self._process.name} pool")
+        self._tasks.append((on_result, call, arguments))
+        self._process.at(delay_s, self._work, f"{self._process.name} pool")
 
-    def _work(self, on_result: Callable[[bool, Any], None], call: Callable[..., Any], arguments: Any) -> None:
+    def _work(self) -> None:
         if self._disk.hangs:
-            self._process.at(0.1, partial(self._work, on_result, call, arguments), f"{self._process.name} pool hangs")
+            self._process.at(0.1, self._work, f"{self._process.name} pool hangs")
             return
+        on_result, call, arguments = self._tasks.popleft()
         try:
             result = call(*arguments)
         except Exception:

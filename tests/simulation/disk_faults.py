@@ -21,7 +21,7 @@ NOTICE_S = 2 * (BAD_DISK_ELECTIONS + STALL_ELECTIONS) * ELECTION_MS / 1000
 
 
 class DiskFaults:
-    """Bits flip at one machine of a run, the `victim`, and only where a majority of voters is left to repair it."""
+    """Bits flip at one machine of a run, the `victim`, where a majority can repair it or there is a backup."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -66,18 +66,26 @@ class DiskFaults:
     def flip(self, machine: Machine | None) -> None:
         trouble = self._simulation.trouble
         machine = self.victim or machine
-        if trouble.members < 3 or trouble.change or machine is None or not machine.serves:
+        operator = self._simulation.operator
+        has_way_out = operator.disasters.backups if operator.is_wanted else trouble.members >= 3 and not trouble.change
+        if not has_way_out or machine is None or not machine.serves or operator.is_busy:
+            return
+        if self._chance.random() < 0.5:
+            self.damage_log(machine)
             return
         self.victim = machine
-        self._simulation.world.note(f"a bit flips at {machine.number}")
-        if self._chance.random() < 0.5:
-            self._simulation.reached["flipped checkpoint"] += flip_stored_value(machine.replica._store, self._chance)
-            if self._chance.random() < 0.5:
-                return  # it is found while the member runs, or at some later start
+        self._simulation.world.note(f"a bit flips in the checkpoint of {machine.number}")
+        self._simulation.reached["flipped checkpoint"] += flip_stored_value(machine.replica._store, self._chance)
+        # Or it is found later. Until then the member's digest may be wrong, and only a majority can outvote that.
+        if operator.is_wanted or self._chance.random() < 0.5:
             machine.end()
-        else:
-            machine.end()
-            self._flip_in_log(machine)
+            machine.start()
+
+    def damage_log(self, machine: Machine) -> None:
+        self.victim = machine
+        self._simulation.world.note(f"a bit flips in the log of {machine.number}")
+        machine.end()
+        self._flip_in_log(machine)
         machine.start()
 
     def _flip_in_log(self, machine: Machine) -> None:
@@ -115,7 +123,7 @@ class DiskFaults:
         assert machine.voter is not None
         require(leader is not None and leader is not machine, "L2", "a member whose disk hangs still leads")
         assert leader is not None
-        require(machine.voter.id not in leader.replica._synced(), "L2", "the leader counts on a hung member")
+        require(machine.voter.id not in leader.replica._members.synced(), "L2", "the leader counts on a hung member")
         simulation.reached["stall"] += 1
 
     def _is_behind(self, machine: Machine) -> bool:

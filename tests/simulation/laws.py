@@ -5,19 +5,23 @@ The product takes these from Python's modules, not as arguments, as nothing else
 
 from __future__ import annotations
 
+import gc
 import os
+import random
 import secrets
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger, LogLevel
 
 from tests.simulation.reference import ObservedTree
+from tests.zab_raft.core.history import require
+from znoded.daemon import front_end
 from znoded.proxy import proposals
-from znoded.server import front_end, member_state
-from znoded.server.feed import downstream
+from znoded.proxy.feed import downstream
+from znoded.server import state
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -25,7 +29,11 @@ if TYPE_CHECKING:
 
 @contextmanager
 def simulated(simulation: Simulation) -> Iterator[None]:
-    """For as long as this lasts, all that asks for the time or for chance asks the simulation."""
+    """For as long as this lasts, all that asks for the time or for chance asks the simulation.
+
+    Garbage is collected before and at the end, never in between: a Deferred logs its unhandled failure when it is
+    collected, and that must fail the run that left it and no other. All servers end with the block.
+    """
     world = simulation.world
 
     def emit(_logger: Logger, level: Any, format: str | None = None, **named: Any) -> None:
@@ -47,19 +55,26 @@ def simulated(simulation: Simulation) -> Iterator[None]:
         (time, "sleep", lambda _seconds: None),
         (os, "urandom", world.chance.randbytes),
         (secrets, "token_bytes", world.chance.randbytes),
+        (random, "_urandom", random.Random(f"{simulation.seed} system").randbytes),  # behind every `SystemRandom`
         (Logger, "emit", emit),
         (front_end, "exit_in_failure", exit_in_failure),
-        (member_state, "Tree", ObservedTree),
+        (state, "Tree", ObservedTree),
         # So small that a snapshot takes many round trips, and that a slow proxy is dropped.
         (downstream, "ROWS_PER_FRAME", 4),
         (downstream, "QUEUE_MARGIN_BYTES", 4_000),
         (proposals, "WINDOW_BYTES", simulation.proxies.window_bytes),
     ]
-    before = [(owner, name, getattr(owner, name)) for owner, name, _ in laws]
-    for owner, name, law in laws:
-        setattr(owner, name, law)
-    try:
-        yield
-    finally:
-        for owner, name, law in before:
+    gc.collect()
+    gc.disable()
+    with ExitStack() as undo:
+        undo.callback(gc.enable)
+        for owner, name, law in laws:
+            undo.callback(setattr, owner, name, getattr(owner, name))
             setattr(owner, name, law)
+        try:
+            yield
+            gc.collect()
+            require(not world.fault, "fault", world.fault)
+        finally:
+            for server in simulation.servers:
+                server.end(is_heard=False)

@@ -24,7 +24,7 @@ class Line:
     """Bytes in order both ways. `frame(payload)` and `closed()` are called at the client's end.
 
     `stalled_until_s`: so long nothing arrives at the server. What the client sent before it gave the connection up may
-    arrive even after that.
+    arrive even after that. `replies_stalled_until_s` is the same for the other direction.
     """
 
     def __init__(
@@ -41,7 +41,10 @@ class Line:
         self.process = process
         self.machine_number = machine_number
         self.connection = connection
-        self.stalled_until_s = 0.0
+        self.stalled_until_s = self.replies_stalled_until_s = 0.0
+        #: When the server wrote the frame that the client is given.
+        self.frame_written_s = 0.0
+        self._is_closing = False
         #: Nothing of what is sent either way arrives any more, and nobody is told.
         self.is_silent = False
         self.is_given_up = False
@@ -61,6 +64,12 @@ class Line:
         self._producer: Any = None
         self._is_blocked = False
         process.run(partial(self.connection.makeConnection, self))
+
+    @property
+    def is_served(self) -> bool:
+        """The server runs, and has it open. Where a client cannot be told, only its own timeout helps."""
+        is_reachable = not self.is_silent and not self.process.is_paused
+        return is_reachable and not self.is_closed and not self._is_closing
 
     # ---- the client's end
 
@@ -134,9 +143,15 @@ class Line:
     def _down(self, call: Callable[[], None]) -> None:
         """Something comes to the client's end, in order."""
         world = self.world
-        arrival_s = max(world.now_s + world.chance.uniform(0.0002, 0.002), self._last_down_s)
+        arrival_s = max(
+            world.now_s + world.chance.uniform(0.0002, 0.002), self._last_down_s, self.replies_stalled_until_s
+        )
         self._last_down_s = arrival_s
         world.at_time(arrival_s, self._name, call)
+
+    def _reach_client(self, data: bytes, written_s: float) -> None:
+        self.frame_written_s = written_s
+        self._deliver(data)
 
     def _deliver(self, data: bytes) -> None:
         if self.is_given_up or self.is_silent:
@@ -158,10 +173,11 @@ class Line:
 
     def write(self, data: bytes) -> None:
         if not self.is_closed:
-            self._down(partial(self._deliver, data))
+            self._down(partial(self._reach_client, data, self.world.now_s))
 
     def loseConnection(self) -> None:
         if not self.is_closed:
+            self._is_closing = True
             self.closing()
             self._down(self._close_client)
             self.process.at(0, self._lose, self._name)

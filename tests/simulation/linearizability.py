@@ -28,6 +28,11 @@ class Register(NamedTuple):
     data: bytes
     version: int
 
+    @classmethod
+    def of(cls, node: bytes | None) -> Register | None:
+        """From a znode as it is sent: its data and its Stat."""
+        return cls(node[4:-68], int.from_bytes(node[-36:-32], signed=True)) if node else None
+
 
 class Undecided(Exception):
     """It would take too long. That is no verdict, and so no pass."""
@@ -82,6 +87,8 @@ def operations(calls: Iterable[Call], path: bytes) -> list[Operation]:
     for call in calls:
         if call.ended is not None and not call.is_done:
             continue  # the member did nothing
+        if call.error == ErrorCode.QUOTA_EXCEEDED:
+            continue  # it depends on other znodes, so `rules` checks it
         if call.path == path and call.op in (Op.CREATE, Op.SET_DATA, Op.DELETE, Op.GET_DATA, Op.EXISTS):
             found.append(_operation(call, call))
         for part in call.parts:
@@ -102,13 +109,13 @@ def _operation(call: Call, part: Call) -> Operation:
     return Operation(part.op, part.data, part.version, call.began, call.ended, call.error, seen_data, seen_version)
 
 
-def is_linearizable(history: list[Operation]) -> bool:
+def is_linearizable(history: list[Operation], initial: Register | None = None) -> bool:
     """Whether there is an order that explains all answers. Raises Undecided."""
     history = _essential(history)
     known = sum(1 << place for place, operation in enumerate(history) if operation.error is not None)
     tried: set[tuple[int, Register | None]] = set()
     steps = 0
-    stack: list[tuple[int, int, Register | None]] = [((1 << len(history)) - 1, 0, None)]
+    stack: list[tuple[int, int, Register | None]] = [((1 << len(history)) - 1, 0, initial)]
     while stack:
         left, first, state = stack.pop()
         if not left & known:

@@ -66,7 +66,6 @@ class Worker(Client):
     def __init__(self, simulation: LockSimulation, number: int) -> None:
         super().__init__(simulation, number, is_serializable=False, is_admin=False)
         self.phase = Phase.OUTSIDE
-        self.paused_until_s = 0.0
         #: What came for it while it was paused, in order.
         self._put_off: deque[Callable[[], None]] = deque()
         self._locks = simulation
@@ -170,12 +169,13 @@ class Worker(Client):
             self._told_of_queue(call)
 
     def _told_of_queue(self, call: Call) -> None:
-        if call.error == ErrorCode.NO_NODE:
-            self._ask_about(calls.create(LOCK, b""))
-            return
-        children = [name.decode() for name in Reader(call.body).strings() or ()]
+        children = [] if call.error else [name.decode() for name in Reader(call.body).strings() or ()]
         mine = own(children, self._own_id)
-        if self.phase is Phase.LEAVING:
+        if not mine and self._locks.is_calm:  # a limit may refuse its znodes for good
+            self.phase = Phase.OUTSIDE
+        elif call.error == ErrorCode.NO_NODE:
+            self._ask_about(calls.create(LOCK, b""))
+        elif self.phase is Phase.LEAVING:
             if mine:
                 self._ask_about(calls.all_or_none(*[calls.delete(path_of(each.name)) for each in mine]))
             else:
@@ -250,6 +250,7 @@ class LockSimulation(Simulation):
     """The same with workers."""
 
     module = "tests.simulation.locks"
+    may_have_operations = False
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)

@@ -3,31 +3,41 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
+from unittest.mock import patch
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from tests.simulation.admission import Admission
+from tests.simulation.clusters import Cluster, ObservedOfflineTree, Voter
 from tests.simulation.disk import Disk, WorldLogThread, WorldPool
 from tests.simulation.network import WorldPeers
 from tests.simulation.reference import ObservedTree
-from tests.simulation.world import Process, ProcessReactor
-from tests.zab_raft.core.history import require
+from tests.simulation.world import Process, ProcessReactor, World
+from tests.zab_raft.core.history import History, require
 from tests.zab_raft.core.simulated_member import Disk as Durable
+from znoded.backup.backups import Backups
 from znoded.config import Config
-from znoded.feature_level import CURRENT
-from znoded.server.member import Member
-from znoded.server.replication import cell_options
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.member import assemble_member
+from znoded.feature_level import CURRENT, Level
+from znoded.member import replication
+from znoded.member.file_membership import FileMembership
+from znoded.member.operator_changes import OperatorChanges
+from znoded.member.replication import cell_options
 from znoded.tree.tree import Applied
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
-from znoded.zab_raft.errors import StateDiverged
-from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.peers import PeerHandler
+from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
+from znoded.zab_raft.replica import replica as replica_module
+from znoded.zab_raft.replica.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.rejoin import give_up_identity
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.replica.start import Recovered
@@ -37,27 +47,14 @@ if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 
-class Voter:
-    """One raft id: what is durable of it, and the core that runs with it; what `History` takes for a member."""
+class ObservedLoop(ReadyLoop):
+    def __init__(self, looked_at: Callable[[], None], *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._looked_at = looked_at
 
-    def __init__(self, raft_id: int) -> None:
-        self.id = raft_id
-        self.disk = Durable(Snapshot(0, 0, Configuration()))
-        self.process = 0
-        self.node: Node | None = None
-
-    @property
-    def alive(self) -> Node:
-        assert self.node is not None
-        return self.node
-
-
-class Voters(dict[int, Voter]):
-    """All raft ids there ever were."""
-
-    def __missing__(self, raft_id: int) -> Voter:
-        self[raft_id] = voter = Voter(raft_id)
-        return voter
+    def _take(self, node: Node, ready: Ready) -> None:
+        self._looked_at()  # before what was committed is applied, and may change whose majority counts
+        super()._take(node, ready)
 
 
 class ObservedReplica(Replica):
@@ -69,11 +66,8 @@ class ObservedReplica(Replica):
 
     def _run(self, recovered: Recovered) -> None:
         self.began(recovered.node)
-        super()._run(recovered)
-
-    def _take(self, node: Node, ready: Ready) -> None:
-        self.looked_at()  # before what was committed is applied, and may change whose majority counts
-        super()._take(node, ready)
+        with patch.object(replica_module, "ReadyLoop", partial(ObservedLoop, self.looked_at)):
+            super()._run(recovered)
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
         for command in commands:
@@ -95,12 +89,26 @@ class Machine:
         #: The feature level that its version supports.
         self.level: int = CURRENT
         self.process: Process | None = None
-        self.member: Member
+        self.member: FrontEnd
         self.replica: ObservedReplica
         self.tree: ObservedTree
         self.log_thread: WorldLogThread | None = None
         self.peers: WorldPeers
+        self.changes: OperatorChanges
+        self._files: FileMembership
+        #: Of the process that runs, once that is in a cluster.
         self.voter: Voter | None = None
+        #: What its directory belongs to; None if it is empty or a seed. `last_voter` is what it was last.
+        self.cluster: Cluster | None = None
+        self.last_voter = Voter(0)
+        self.history: History
+        #: Its directory is not that of its place in the membership, so it has to be replaced.
+        self.has_lost_disk = False
+        #: Somebody left a backup in its directory.
+        self.has_rehearsed = False
+        #: Its directory is damaged, and no other voter has a copy.
+        self.is_broken = False
+        self.knows_it_is_given_up = False
         #: When something last happened to it, or to its connections to others.
         self.trouble_s = 0.0
         #: When it went on after a long pause, or began.
@@ -110,7 +118,7 @@ class Machine:
         self.leader_since_s = 0.0
         self._paused_s = 0.0
         self._led = False
-        self._has_stopped = False
+        self.is_stopping = self._has_stopped = False
         self._seen: object = None
 
     @property
@@ -119,16 +127,40 @@ class Machine:
 
     @property
     def serves(self) -> bool:
-        return self.process is not None and not self.process.is_paused and self.member.serving
+        return self.process is not None and not self.process.is_paused and self.member.availability.serving
 
     @property
     def is_listening(self) -> bool:
         """Clients may connect, even if nobody looks at them for now."""
-        return self.process is not None and self.member.serving
+        return self.process is not None and self.member.availability.serving
 
     @property
     def has_entered(self) -> bool:
         return self.process is not None and self.replica._node is not None
+
+    @property
+    def is_in_cluster(self) -> bool:
+        """It runs as a member of the newest cluster."""
+        return self.has_entered and self.cluster is self.simulation.clusters.current
+
+    @property
+    def is_former_member(self) -> bool:
+        """Its directory is of a cluster that was given up, or of a raft id that was removed."""
+        cluster = self.cluster
+        if cluster is None or cluster.is_given_up:
+            return cluster is not None
+        return any(
+            self.last_voter.id <= each.highest_id and self.last_voter.id not in each.deciders | each.learners
+            for each in cluster.configurations_since(1 << 62)
+        )
+
+    @property
+    def is_under_repair(self) -> bool:
+        return (self.path / "repair").exists()
+
+    @property
+    def is_applying_files(self) -> bool:
+        return self._files._is_changing or self._files._reactor.seconds() < self._files._retry_s
 
     @property
     def leads(self) -> bool:
@@ -137,51 +169,80 @@ class Machine:
     # ---- life
 
     def start(self) -> None:
+        """Unless it runs, or the operator keeps it off."""
+        if self.runs or self.is_broken or not self.simulation.operator.disasters.lets_start(self):
+            return
         self.world.note(f"{self.number} starts")
         self.trouble_s = self.world.now_s
         self.level = self.simulation.versions.level_at_start(self)
         process = Process(self.world, str(self.number), self.rate, self.wall_offset_s, self._look)
         self.process, self.voter, self.log_thread, self._seen, self._led = process, None, None, None, False
-        self.disk.fails = self._has_stopped = False
+        self.disk.fails = self.is_stopping = self._has_stopped = False
         self.resumed_s = self.world.now_s
         self.leader, self.leader_since_s = (0, 0), self.world.now_s
         process.run(partial(self._run, process))
 
+    def run(self, call: Callable[[], object]) -> None:
+        """Have its process do this."""
+        assert self.process is not None
+        self.process.run(call)
+
     def _run(self, process: Process) -> None:
+        """As `member_features` does."""
         config = self.simulation.config_of(self.number)
-        reactor = ProcessReactor(process, partial(self._wants_to_end, process))
-        self.member = Member(config, reactor, self.make_replica)
+        reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
+        self.member = assemble_member(config, reactor, self.make_replica, partial(self.stop, then=self._rejoin))
+        offline = partial(ObservedOfflineTree, self.simulation.clusters, self)
+        self.application().machine.offline = offline  # type: ignore[method-assign]
+        if self.level < CURRENT:
+            self.application().leader.stamp_bytes = 0  # type: ignore[misc]
         self.tree = cast(ObservedTree, self.member.tree)
         self.tree.observe = self._applied
         self.tree.loaded = self._loaded
+        self.backups = Backups(reactor, self.replica, self.member.tree)
+        self.changes = OperatorChanges(
+            self.member.state, self.member.availability, self.replica, self.member.connections, reactor
+        )
+        self._files = FileMembership(self.member.state, self.replica, self.changes, reactor, None)
         started: Deferred[Any] = self.member.start()
+        if config.cell.members and self.level > Level.BASE:
+            started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
 
+    def _rejoin(self) -> None:
+        self.simulation.reached["rejoin"] += 1
+        require(self.is_former_member, "O1", f"member {self.number} gives up a raft id that was not removed")
+        give_up_identity(str(self.path))
+        self.cluster = None
+        self.start()
+
     def make_replica(
-        self, config: Config, reactor: Any, member: Any, on_fatal: Callable[[BaseException], None]
+        self, config: Config, reactor: Any, application: Any, on_fatal: Callable[[BaseException], None]
     ) -> ObservedReplica:
         assert self.process is not None
         pool = WorldPool(self.process, self.disk)
+        self.application = application
         self.replica = ObservedReplica(
             reactor,
             cell_options(config),
-            member,
+            application,
             on_fatal,
-            partial(self._make_peers, self.process),
+            partial(self._make_peers, self.process, config, reactor, application),
             self.disk.files,
             cast(Any, partial(self._make_log_thread, self.process)),
             cast(Any, lambda: pool),
             self.world.random_below,
         )
         self.replica.decided = partial(self.simulation.sessions.decided, self)
-        if self.level < CURRENT:
-            self.replica._proposals.own._stamp_bytes = 0
         self.replica.began = self._began
         self.replica.looked_at = self._look
         return self.replica
 
-    def _make_peers(self, process: Process, identity: Identity, _path: str, handler: PeerHandler) -> Any:
-        self.peers = WorldPeers(self.simulation.network, process, identity, handler)
+    def _make_peers(self, process: Process, *arguments: Any) -> Any:
+        network = self.simulation.network
+        with patch.object(replication, "Peers", partial(Admission, network, process)):
+            admission = cast(Admission, replication.make_peers(*arguments))
+        self.peers = WorldPeers(network, process, admission, self.replica._peer_events)
         self.peers.levels.supported = self.level
         return self.peers
 
@@ -191,28 +252,41 @@ class Machine:
 
     def _start_failed(self, process: Process, failure: Failure) -> None:
         self._has_stopped |= self.process is process  # it closed what it had opened
-        if self is self.simulation.disk_faults.victim and failure.getErrorMessage().endswith(REPAIRED_AT_NEXT_START):
+        message = failure.getErrorMessage()
+        if self is self.simulation.disk_faults.victim and message.endswith(REPAIRED_AT_NEXT_START):
             self.simulation.reached["repair"] += 1
-            self.world.at(0, f"{self.number} exits", partial(self._exit, process))
-        elif process.is_alive and not self.world.fault:
-            self.world.fault = f"member {self.number} does not start: {failure.getErrorMessage()}"
+        elif self is self.simulation.disk_faults.victim and failure.check(StorageError) and self._may_be_alone():
+            self.simulation.reached["damage at the only voter"] += 1
+            self.is_broken = True
+        elif not self.knows_it_is_given_up and not self.disk.fails and process.is_alive:
+            self.world.fault = self.world.fault or f"member {self.number} does not start: {message}"
+        self.world.at(0, f"{self.number} exits", partial(self._exit, process))
+
+    def _may_be_alone(self) -> bool:
+        """Its cluster has no other voter, or is gone."""
+        if self.cluster is None or self.cluster.is_given_up:
+            return True
+        voter = self.last_voter
+        return any(each.deciders <= {voter.id} for each in self.cluster.configurations_since(voter.applied_index))
 
     def _wants_to_end(self, process: Process) -> None:
         """The member cannot go on, and says so itself."""
-        if self.process is process:
-            is_repaired = self is self.simulation.disk_faults.victim and isinstance(
-                self.replica._fatal_error, StateDiverged
-            )
-            require(
-                self.disk.fails or is_repaired,
-                "D14",
-                f"member {self.number} ends by itself: {self.simulation.last_words}",
-            )
-            self.world.at(0, f"{self.number} exits", partial(self._exit, process))
+        if self.process is not process:
+            return
+        error = self.replica._life.error
+        if isinstance(error, CellAbandoned) and self.cluster is not None and self.cluster.is_given_up:
+            self.simulation.reached["given-up member is told"] += 1
+            self.knows_it_is_given_up = True
+        else:
+            is_repaired = self is self.simulation.disk_faults.victim and isinstance(error, StateDiverged)
+            text = f"member {self.number} ends by itself: {self.simulation.last_words}"
+            require(self.disk.fails or is_repaired, "D14", text)
+        self.world.at(0, f"{self.number} exits", partial(self._exit, process))
 
-    def _exit(self, process: Process) -> None:
+    def _exit(self, process: Process, then: Callable[[], None] = lambda: None) -> None:
         if self.process is process:
             self.end()
+            then()
 
     def end(self, is_heard: bool = True, torn_share: float | None = None) -> None:
         """The process is killed, or, if nobody hears of it, the machine is off."""
@@ -237,29 +311,45 @@ class Machine:
         if self.voter is not None:
             self.voter.node = None
 
-    def stop(self) -> None:
+    def stop(self, then: Callable[[], None] = lambda: None) -> None:
         """Have the member stop in good order; it ends when it is done."""
         process = self.process
         assert process is not None
         self.world.note(f"{self.number} stops")
-        self.trouble_s = self.world.now_s
+        self.trouble_s, self.is_stopping = self.world.now_s, True
 
         def stop() -> None:
+            self._files.stop()
             stopping: Deferred[Any] = self.member.stop()
-            stopping.addBoth(self._stopped, process)
+            stopping.addBoth(self._stopped, process, then)
 
         process.run(stop)
 
-    def _stopped(self, _result: object, process: Process) -> None:
+    def _stopped(self, _result: object, process: Process, then: Callable[[], None]) -> None:
         if process.is_alive:
             self._has_stopped = True
-            self.world.at(0, f"{self.number} exits", partial(self._exit, process))
+            self.world.at(0, f"{self.number} exits", partial(self._exit, process, then))
+
+    def restart(self) -> Iterator[float]:
+        """A step of an operator's procedure: stop it, kill it if that takes long, and start it."""
+        if self.serves:
+            self.stop()
+            yield 0.15
+        self.end()
+        self.start()
 
     def wipe(self) -> None:
         """All that was on its disk is gone."""
+        if self.number in self.simulation.operator.members() and self.path.exists():
+            self.has_lost_disk = True
+            assert self.simulation.clusters.current is not None
+            self.simulation.clusters.current.has_lost_disk = True
         self.world.note(f"{self.number} is wiped")
-        shutil.rmtree(self.path)
-        self.simulation.network.incarnations.pop(self.number, None)
+        shutil.rmtree(self.path, ignore_errors=True)
+        self.cluster = None
+        self.has_rehearsed = self.is_broken = self.knows_it_is_given_up = False
+        if self.simulation.disk_faults.victim is self:
+            self.simulation.disk_faults.victim = None
 
     def pause(self) -> None:
         assert self.process is not None
@@ -285,7 +375,7 @@ class Machine:
         elif isinstance(batch, Readies):
             for ready in batch.readies:
                 self.voter.disk.write(ready, b"")
-        self.simulation.history.stored(cast(Any, self.voter))
+        self.history.stored(cast(Any, self.voter))
 
     def _applied(self, tree: ObservedTree, index: int, command: bytes, result: Applied) -> None:
         self.world.digest.update(b"%d %d" % (self.number, index))
@@ -309,7 +399,9 @@ class Machine:
         if seen == self._seen and self.leader == (node.leader, node.term):
             return
         self._seen = seen
+        voter.applied_index = max(voter.applied_index, node.applied_index)
         leads = self.replica.leads
+        require(not leads or self.is_in_cluster, "O1", f"member {self.number} leads a cluster that was given up")
         if leads and not self._led:
             self.leads_since_s = self.world.now_s
         self._led = leads
@@ -319,11 +411,19 @@ class Machine:
             stored = node.raft.log.stored.snapshot
             if voter.disk.snapshot.index < stored.index <= voter.disk.last_index:
                 voter.disk.checkpoint(stored, b"")
-        self.simulation.history.check(cast(Any, voter))
+        self.history.check(cast(Any, voter))
 
     def _began(self, node: Node) -> None:
         """The process read its disk: all that was durable is there."""
-        self.voter = voter = self.simulation.voters[node.id]
+        self.cluster = cluster = self.simulation.clusters.of(self)
+        self.history = cluster.history
+        self.voter = self.last_voter = voter = cluster.voters[node.id]
+        self.has_lost_disk = self.has_rehearsed = False
+        self.simulation.reached["standalone"] += self.replica.standalone
+        self.simulation.reached["given-up member is back"] += cluster.is_given_up
+        if node.raft.floor != NO_FLOOR and (configurations := cluster.configurations_since(voter.applied_index)):
+            has_others = any(each.deciders - {voter.id} for each in configurations)
+            require(has_others, "D2", f"member {self.number} is the only voter, and discards its data for a repair")
         before = voter.disk
         log = node.raft.log
         state = before.hard_state
@@ -337,7 +437,7 @@ class Machine:
             require(promised >= end, "D2", f"the log ended at {end}, the repair keeps only {promised}")
         elif before.term(snapshot.index) not in (None, snapshot.term):
             # It took the place of entries that were never committed, and the log was not begun behind it any more.
-            committed_term, _ = self.simulation.history.committed[snapshot.index]
+            committed_term, _ = self.history.committed[snapshot.index]
             require(snapshot.term == committed_term, "D2", f"{snapshot}, but {committed_term} is committed there")
         elif snapshot.index <= before.last_index:
             require(log.last_index >= before.last_index, "D2", f"{before.last_index} is gone, {log.last_index} is left")
@@ -352,7 +452,26 @@ class Machine:
         voter.disk = disk
         voter.process += 1
         voter.node = node
-        self.simulation.history.started(cast(Any, voter))
+        self.history.started(cast(Any, voter))
+
+
+class Rehearsal(Machine):
+    """A standalone server on another machine's directory. It has a world of its own, so nobody reaches or checks it."""
+
+    def _look(self, *_: object) -> None: ...
+
+    _began = _durable = _look
+
+    def serve_briefly(self) -> None:
+        self.world = World(self.simulation.seed)
+        self.process = process = Process(self.world, "rehearsal", 1.0, 0.0, self._look)
+        config = self.simulation.config_of(self.number)
+        config = replace(config, cell=replace(config.cell, members={}))
+        self.member = assemble_member(config, ProcessReactor(process, self._look), self.make_replica)
+        self.member.start()
+        while not self.member.availability.serving:
+            self.world.next()
+        self.end()
 
 
 def quick_directory() -> str | None:

@@ -1,36 +1,37 @@
-"""The connections between simulated members, as `Peers` makes them: one for each ordered pair, frames in order on each.
+"""The connections between simulated members, as `Peers` makes them: a link for each ordered pair.
 
 A frame is late, or lost together with its connection; those of different connections overtake each other. While a way
 is cut, what is sent on it stays under way: when the cut ends it arrives late, or the connection is found broken. The
 end of a process is seen by the others at once, that of a machine only when somebody speaks to it again.
+
+A blocked way holds up the connection that one member dials, from the first frame that is too large; the other member's
+connection to it works. TCP gives a connection up whose frames stay unacknowledged, and only the sender sees that.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 import lmdb
 from twisted.internet.defer import Deferred, succeed
 
+from tests.simulation.admission import Admission
+from tests.simulation.peer_connection import Connection
 from tests.simulation.world import Process, World
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
-from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.levels import Levels, Versions
+from znoded.zab_raft.peers.handshake import Purpose
+from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
 from znoded.zab_raft.storage.checkpoint import CheckpointSource
 
-LENGTH_BYTES = 4
 SNAPSHOT_GIVE_UP_S = 1.0
-ASK_AGAIN_S = 0.1
 SNAPSHOT_ITEMS = 1000
 
 OnFrame = Callable[["WorldPeers", int, FrameKind, FrameRecord], None]
@@ -56,22 +57,40 @@ class Network:
         self.world = world
         self.weather = Weather()
         self.cuts: set[tuple[int, int]] = set()
+        #: The largest frame that passes each blocked way. With 0 it cannot be dialled either.
+        self.blocks: dict[tuple[int, int], int] = {}
         self.ends: dict[int, WorldPeers] = {}
         self.sent = sent
         self.received = received
-        #: What each member keeps on its disk: the first incarnation that it saw of each raft id.
-        self.incarnations: dict[int, dict[int, bytes]] = {}
         #: When a way was last cut or opened, or a connection lost.
         self.trouble_s = 0.0
         self._directory = directory
         self._snapshots = itertools.count(1)
 
-    def end_of(self, raft_id: int) -> WorldPeers | None:
-        return next((end for end in self.ends.values() if end.identity.raft_id == raft_id), None)
-
     def is_cut(self, one: int, other: int) -> bool:
         """Whether no connection can be made between these members."""
         return (one, other) in self.cuts or (other, one) in self.cuts
+
+    def can_dial(self, one: int, other: int) -> bool:
+        return not self.is_cut(one, other) and self.blocks.get((one, other)) != 0
+
+    def is_impaired(self, one: int, other: int) -> bool:
+        """Whether something is in the way of frames between these members, in either direction."""
+        ways = {(one, other), (other, one)}
+        stalled = {link.way for link in self.links() if link.is_stalled}
+        return not ways.isdisjoint({*self.cuts, *self.blocks, *stalled})
+
+    def block(self, ways: list[tuple[int, int]], max_bytes: int) -> None:
+        self.trouble_s = self.world.now_s
+        self.blocks.update(dict.fromkeys(ways, max_bytes))
+
+    def unblock(self, ways: list[tuple[int, int]]) -> None:
+        for way in ways:
+            if self.blocks.pop(way, None) is not None:
+                self.trouble_s = self.world.now_s
+        for link in self.links():
+            if link.way in ways:
+                link.release()
 
     def cut(self, *ways: tuple[int, int]) -> None:
         self.trouble_s = self.world.now_s
@@ -87,7 +106,7 @@ class Network:
         self.cuts.clear()
         self.trouble_s = self.world.now_s
         for link in self.links():
-            if link.held:
+            if link.holds_frames:
                 if self.world.odds(0.5):
                     link.release()
                 else:
@@ -132,20 +151,33 @@ class Network:
 
 
 class Link:
-    """Frames from one member to another, in order, as long as the connection lasts."""
+    """The connections from one member to another. The product's `Lanes` decides which of them a frame takes."""
 
-    def __init__(self, owner: WorldPeers, raft_id: int) -> None:
+    def __init__(self, owner: WorldPeers, raft_id: int, number: int) -> None:
         self.owner = owner
         self.raft_id = raft_id
+        self.number = number
         self.name = f"{owner.number}->r{raft_id}"
         self.is_open = False
         self.is_dropped = False
         self.other: WorldPeers
-        self.held: deque[bytes] = deque()
-        self._connection = 0
-        self._last_arrival_s = 0.0
+        self.lanes: Lanes
+        self.connections: list[Connection] = []
+        self._overtaking = Overtaking(owner.admission._election_s)
         self._network = owner.network
         self._is_dialling = False
+
+    @property
+    def way(self) -> tuple[int, int]:
+        return self.owner.number, self.other.number
+
+    @property
+    def holds_frames(self) -> bool:
+        return any(connection.held for connection in self.connections)
+
+    @property
+    def is_stalled(self) -> bool:
+        return any(connection.is_stalled for connection in self.connections)
 
     def dial(self, delay_s: float) -> None:
         """Try to connect, again and again."""
@@ -157,49 +189,29 @@ class Link:
         self._is_dialling = False
         if self.is_dropped or self.is_open or not self.owner.is_open:
             return
-        other = self._network.end_of(self.raft_id)
-        reachable = other is not None and not self._network.is_cut(self.owner.number, other.number)
-        if other is None or not reachable or other.process.is_paused or not other.lets_in(self.owner):
+        other = self.owner.reaches(self.raft_id, self.number)
+        if other is None:
             self.dial(self._network.world.chance.uniform(0.05, 0.5))
             return
         self.other, self.is_open = other, True
-        self._connection += 1
-        self.held.clear()
+        has_lanes = has_two_lanes(self.owner.levels.supported, cast(Any, other.levels))
+        entries, control = Connection(self, has_lanes), Connection(self, False) if has_lanes else None
+        self.connections = [entries, control] if control else [entries]
+        lanes = Lanes(self.owner.admission._reactor, cast(Any, entries), self._overtaking, lambda _percent: None)
+        self.lanes = lanes.start(cast(Any, control))
         other.process.run(partial(other.link_accepted, self.owner))
         self.owner.process.run(partial(self.owner.link_opened, self.raft_id))
 
-    def send(self, frame: bytes) -> None:
-        world = self._network.world
-        arrival_s = max(world.now_s + self._network.delay_s(), self._last_arrival_s)
-        self._last_arrival_s = arrival_s
-        world.at_time(arrival_s, self.name, partial(self._arrive, self._connection, frame))
-
-    def _arrive(self, connection: int, frame: bytes) -> None:
-        if connection != self._connection or not self.is_open:
-            return
-        if self.held or (self.owner.number, self.other.number) in self._network.cuts:
-            self.held.append(frame)
-        elif self.other.is_open:
-            self._deliver(frame)
-        elif self.other.number in self._network.ends:
-            self.lose()  # another process answers that it knows no such connection
-
-    def _deliver(self, frame: bytes) -> None:
-        raft_id = self.owner.identity.raft_id
-        self.other.process.run(partial(self.other.take, raft_id, frame[LENGTH_BYTES:]))
-
     def release(self) -> None:
-        """The cut is over, and all that was sent meanwhile arrives."""
-        held, self.held = self.held, deque()
-        for frame in held:
-            self._arrive(self._connection, frame)
+        for connection in self.connections:
+            connection.release()
 
-    def lose(self) -> None:
-        """The connection is broken, and both sides see it."""
+    def lose(self, by_other: bool = True) -> None:
+        """It is broken: by a reset, or because the owner's TCP gave up."""
         if self.is_open:
             self.close_here()
             if self.owner.is_open:
-                self.owner.process.run(partial(self.owner.link_lost, self.raft_id, True))
+                self.owner.process.run(partial(self.owner.link_lost, self.raft_id, by_other))
                 self.dial(self._network.world.chance.uniform(0.02, 0.1))
 
     def break_off(self) -> None:
@@ -209,9 +221,11 @@ class Link:
     def close_here(self) -> None:
         """The owner closes it, or is gone: the other one sees that, if it can."""
         self.is_open = False
+        self.lanes.close()
         self._network.trouble_s = self._network.world.now_s
         other, owner = self.other, self.owner
-        if other.is_open and not self._network.is_cut(owner.number, other.number):
+        is_blocked = self.is_stalled or (self.way in self._network.blocks and self.holds_frames)
+        if other.is_open and not is_blocked and not self._network.is_cut(owner.number, other.number):
             raft_id = owner.identity.raft_id
             self._network.world.at(
                 self._network.delay_s(),
@@ -225,23 +239,24 @@ class Link:
 class WorldPeers:
     """The `Peers` of one process."""
 
-    def __init__(self, network: Network, process: Process, identity: Identity, handler: PeerHandler) -> None:
+    def __init__(self, network: Network, process: Process, admission: Admission, handler: PeerHandler) -> None:
         self.network = network
         self.process = process
-        self.identity = identity
+        self.admission = admission
+        self.number = admission.identity.number
         self.handler = handler
         self.members: Mapping[int, tuple[int, str]] = {}
         self.links: dict[int, Link] = {}
         self.incoming: set[int] = set()
-        self.levels = Levels()
+        self.levels = admission.levels
         self.levels.on_raised = self._level_raised
         self.is_open = False
         self._highest_id = 0
         self._absent: set[int] = set()
 
-    @property
-    def number(self) -> int:
-        return self.identity.number
+    def __getattr__(self, name: str) -> Any:
+        """All that is not about links or streams: the identity, bootstrap, and who is let in."""
+        return getattr(self.admission, name)
 
     # ---- Peers
 
@@ -252,21 +267,22 @@ class WorldPeers:
 
     def stop(self) -> Deferred[None]:
         self.network.leave(self, is_heard=True)
-        return succeed(None)
+        return self.admission.stop()
 
-    def adopt(self, identity: Identity) -> None:
-        self.identity = identity
-
-    def set_members(self, members: Mapping[int, tuple[int, str]], highest_id: int) -> None:
+    def set_members(self, members: Mapping[int, tuple[int, str]], highest_id: int, *more: Any) -> None:
+        self.admission.set_members(members, highest_id, *more)
         self.members, self._highest_id = dict(members), highest_id
-        for raft_id in members:
-            self._add_link(raft_id)
+        for raft_id, (number, _) in members.items():
+            self._add_link(raft_id, number)
         for raft_id, link in list(self.links.items()):
             if raft_id not in members and raft_id <= highest_id:
                 del self.links[raft_id]
                 link.is_dropped = True
                 if link.is_open:
                     link.close_here()
+        for link in self.network.links():
+            if link.other is self and link.owner.identity.raft_id not in self.links:
+                self.network.world.at(0, f"{link.name} is refused", link.break_off)
 
     def connected(self, raft_id: int) -> bool:
         link = self.links.get(raft_id)
@@ -274,6 +290,13 @@ class WorldPeers:
 
     def level_of(self, raft_id: int) -> int:
         return self.links[raft_id].other.levels.supported if self.connected(raft_id) else 0
+
+    def lossy(self) -> set[int]:
+        """Connections are simulated, not packets."""
+        return set()
+
+    def fault(self, raft_id: int) -> str:
+        return self.links[raft_id].lanes.fault if self.connected(raft_id) else ""
 
     def push(self) -> None:
         """Nothing is buffered here."""
@@ -290,9 +313,9 @@ class WorldPeers:
             return False
         frame = encode_frame(kind, record)
         network.world.digest.update(frame)
-        link.send(frame)
+        link.lanes.send(frame)
         if kind is FrameKind.RAFT and network.weather.repeat and network.world.odds(network.weather.repeat):
-            link.send(frame)
+            link.lanes.send(frame)
         return True
 
     def end_snapshots(self) -> None:
@@ -303,33 +326,23 @@ class WorldPeers:
         path = self.network.copy(source)
         cast(CheckpointSource, source).close()
         delay_s = self.network.world.chance.uniform(0.005, 0.3)
-        self.network.world.at(delay_s, "snapshot", partial(self._snapshot_arrives, message, path))
-
-    def enter_cell(self, table: Table) -> Deferred[Decision]:
-        decided: Deferred[Decision] = Deferred()
-        self.process.at(0.001, partial(self._ask, table, decided), "asks")
-        return decided
+        number = self.links[message.to].number if message.to in self.links else -1
+        self.network.world.at(delay_s, "snapshot", partial(self._snapshot_arrives, message, number, path))
 
     # ---- what the network does
 
-    def lets_in(self, dialler: WorldPeers) -> bool:
-        """Whether the other member may connect to this one."""
-        other = dialler.identity
-        if self.identity.blank or other.blank or other.cell != self.identity.cell:
-            return False
-        if other.raft_id not in self.members and other.raft_id <= self._highest_id:
-            return False
-        return self._is_known(other) and self.agrees_on_level(dialler)
+    def reaches(self, raft_id: int, number: int, purpose: Purpose = Purpose.FRAMES) -> WorldPeers | None:
+        """The member with this number, if a connection to it can be made now and both ends accept it."""
+        other = self.network.ends.get(number)
+        if other is None or not self.network.can_dial(self.number, number) or other.process.is_paused:
+            return None
+        # An old member checks no versions, so the refusal must come before it looks.
+        if self.process.is_paused or other.is_too_new_for(self) or self.is_too_new_for(other):
+            return None
+        return other if self.admission.shakes_hands(raft_id, number, purpose) else None
 
-    @property
-    def versions(self) -> Versions:
-        return Versions(self.levels.supported, self.levels.required, "simulated")
-
-    def agrees_on_level(self, dialler: WorldPeers) -> bool:
-        """The part of a handshake that is about versions. An old member checks nothing."""
-        if self.levels.why_too_old(0, dialler.versions) or dialler.levels.why_too_old(0, self.versions):
-            return False
-        return not self.levels.adopt(dialler.number, dialler.versions)
+    def is_too_new_for(self, other: WorldPeers) -> bool:
+        return self.levels.required > other.levels.supported
 
     def _level_raised(self) -> None:
         required = self.levels.required
@@ -341,13 +354,13 @@ class WorldPeers:
                 self.process.at(0, partial(self.handler.unreachable, link.raft_id), "too old")
                 link.dial(0.05)
             elif link.owner is self:
-                link.send(encode_frame(FrameKind.LEVEL, Required(required)))
+                link.lanes.send(encode_frame(FrameKind.LEVEL, Required(required)))
 
     def link_accepted(self, other: WorldPeers) -> None:
         raft_id = other.identity.raft_id
         self.incoming.add(raft_id)
         self._absent.discard(raft_id)
-        self._add_link(raft_id)
+        self._add_link(raft_id, other.number)
         self.links[raft_id].dial(0.0005)
 
     def link_opened(self, raft_id: int) -> None:
@@ -378,30 +391,22 @@ class WorldPeers:
             self._absent.add(raft_id)
             self.handler.closed(raft_id)
 
-    def _add_link(self, raft_id: int) -> None:
+    def _add_link(self, raft_id: int, number: int) -> None:
         if raft_id != self.identity.raft_id and raft_id not in self.links:
-            self.links[raft_id] = link = Link(self, raft_id)
+            self.links[raft_id] = link = Link(self, raft_id, number)
             link.dial(0.0005)
 
-    def _is_known(self, other: Identity) -> bool:
-        known = self.network.incarnations.setdefault(self.number, {})
-        return known.setdefault(other.raft_id, other.incarnation) == other.incarnation
-
-    def _snapshot_arrives(self, message: InstallSnapshot, path: str) -> None:
-        other = self.network.end_of(message.to)
+    def _snapshot_arrives(self, message: InstallSnapshot, number: int, path: str) -> None:
         world = self.network.world
-        if (
-            other is None
-            or self.network.is_cut(self.number, other.number)
-            or not self.network.weather.snapshots_work
-            or not self.process.is_alive
-        ):
+        is_blocked = (self.number, number) in self.network.blocks
+        may_arrive = self.is_open and self.network.weather.snapshots_work and not is_blocked
+        receiver = self.reaches(message.to, number, Purpose.SNAPSHOT) if may_arrive else None
+        if receiver is None:
             world.at(SNAPSHOT_GIVE_UP_S, "snapshot lost", partial(self._tell_finished, message.to, False))
             return
-        receiver = other
 
         def offer() -> None:
-            arrives = receiver.is_open and receiver.agrees_on_level(self) and receiver.handler.wants_snapshot(message)
+            arrives = receiver.handler.wants_snapshot(message)
             if arrives:
                 receiver.handler.snapshot_arrived(message, path)
             world.at(self.network.delay_s(), "snapshot done", partial(self._tell_finished, message.to, arrives))
@@ -411,29 +416,3 @@ class WorldPeers:
     def _tell_finished(self, raft_id: int, delivered: bool) -> None:
         if self.is_open:
             self.process.run(partial(self.handler.snapshot_finished, raft_id, delivered))
-
-    # ---- founding and joining
-
-    def _ask(self, table: Table, decided: Deferred[Decision]) -> None:
-        answers = {
-            number: end.answer(self.identity, table)
-            for number, end in sorted(self.network.ends.items())
-            if end is not self and not self.network.is_cut(self.number, number) and not end.process.is_paused
-            if not end.levels.why_too_old(0, self.versions)
-        }
-        decision = decide(self.number, table, answers)
-        if isinstance(decision, Found):
-            self.levels.require(min(self.network.ends[number].levels.supported for number in (self.number, *answers)))
-        if isinstance(decision, Found | Join):
-            decided.callback(decision)
-        elif self.is_open:
-            self.process.at(ASK_AGAIN_S, partial(self._ask, table, decided), "asks again")
-
-    def answer(self, other: Identity, table: Table) -> Answer:
-        if self.identity.blank:
-            return Blank(table.digest)
-        welcome = self.handler.welcome(other.number)
-        if welcome is None:
-            return Denied(0, f"there is no member {other.number}")
-        named = Identity(self.identity.cell, other.number, welcome.raft_id, other.incarnation)
-        return welcome if self._is_known(named) else Denied(welcome.raft_id, "another incarnation")

@@ -1,7 +1,8 @@
 """TCP connections between proxies and their upstreams: byte streams that can be slow, cut, or broken.
 
 Each direction of a proxy's network has its own delay and bandwidth. During a cut nothing arrives and nobody is told.
-Afterwards the held bytes arrive, or the connection turns out to be broken.
+Afterwards the held bytes arrive, or the connection turns out to be broken. The same goes for one connection that
+stalls, and for one that meets a write too large for its path.
 """
 
 from __future__ import annotations
@@ -29,9 +30,21 @@ class Direction:
     #: 0 for no limit.
     bytes_per_s: float = 0.0
     cuts: set[int] = field(default_factory=set)
+    #: The largest write that passes; 0 for any.
+    max_bytes: int = 0
+    stalled: set[Pipe] = field(default_factory=set, repr=False)
 
     def impairs(self, upstream: int) -> bool:
-        return bool(self.delay_s or self.bytes_per_s or upstream in self.cuts)
+        is_stalled = any(pipe.upstream == upstream and pipe.near.is_open for pipe in self.stalled)
+        return bool(self.delay_s or self.bytes_per_s or self.max_bytes or upstream in self.cuts or is_stalled)
+
+    def holds_up(self, pipe: Pipe, size_bytes: int) -> bool:
+        return pipe.upstream in self.cuts or pipe in self.stalled or 0 < self.max_bytes < size_bytes
+
+    def heal(self) -> None:
+        self.delay_s = self.bytes_per_s = self.max_bytes = 0
+        self.cuts.clear()
+        self.stalled.clear()
 
 
 class PipeEnd:
@@ -123,7 +136,7 @@ class PipeEnd:
         self._world.at_time(self._last_arrival_s, self._pipe.name, partial(self._arrive, now_s, data))
 
     def _arrive(self, written_s: float, data: bytes | None) -> None:
-        if self._held or self._pipe.upstream in self._direction.cuts:
+        if self._held or self._direction.holds_up(self._pipe, len(data or b"")):
             self._held.append((written_s, data))
             return
         other = self.other

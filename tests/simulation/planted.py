@@ -15,18 +15,22 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
+from tests.simulation.planted_in_features import IN_FEATURES
+from tests.simulation.planted_in_operations import IN_OPERATIONS
 from tests.simulation.planted_in_proxies import IN_PROXIES, Plant
 from tests.simulation.proxies import has_proxies
+from tests.simulation.scenarios import run_scenario
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation
+from znoded.daemon.front_end import FrontEnd
+from znoded.member.heard_sessions import HeardSessions
+from znoded.member.leadership import Leadership
 from znoded.net.wall_clock import wall_ms
 from znoded.server import pipeline, set_watches
 from znoded.server.delivery import Delivery
 from znoded.server.flusher import Flusher
-from znoded.server.front_end import FrontEnd
 from znoded.server.handshake import Handshake
 from znoded.server.housekeeping import Housekeeping
-from znoded.server.member import Member
 from znoded.server.pipeline import Pipeline
 from znoded.server.sessions import SessionTracker
 from znoded.tree.ages import Ages
@@ -34,9 +38,9 @@ from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.tree import Tree
 from znoded.watches.catch_up import catch_up
 from znoded.zab_raft.core.messages import HardState
-from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.own_proposals import OwnProposals
 from znoded.zab_raft.replica.read_barrier import ReadBarrier
+from znoded.zab_raft.replica.ready_loop import ReadyLoop
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.recovery import Recovery
 
@@ -62,14 +66,14 @@ def _proposals_are_forwarded_once() -> list[Plant]:
 
 def _acknowledged_before_it_is_durable() -> list[Plant]:
     def change(take: Any) -> Any:
-        def early(driver: Any, node: Any, ready: Any) -> None:
+        def early(loop: Any, node: Any, ready: Any) -> None:
             for message in ready.messages_after_sync:
-                driver._send(message)
-            take(driver, node, ready)
+                loop._send(message)
+            take(loop, node, ready)
 
         return early
 
-    return [(Driver, "_take", change)]
+    return [(ReadyLoop, "_take", change)]
 
 
 def _the_last_entry_is_lost_at_a_restart() -> list[Plant]:
@@ -150,13 +154,13 @@ def _no_grace_when_the_leader_changes() -> list[Plant]:
 
 
 def _touches_are_not_heard_by_the_leader() -> list[Plant]:
-    return [(Member, "told", lambda _: lambda member, payload: None)]
+    return [(HeardSessions, "reported", lambda _: lambda heard, raft_id, payload: None)]
 
 
 def _a_paused_leader_goes_on_to_expire() -> list[Plant]:
     def change(end: Any) -> Any:
         def blind(housekeeping: Any) -> None:
-            housekeeping._last_look_ms = housekeeping._member.monotonic_ms()
+            housekeeping._last_look_ms = housekeeping._state.monotonic_ms()
             end(housekeeping)
 
         return blind
@@ -168,7 +172,7 @@ def _notified_behind_the_replies() -> list[Plant]:
     late: list[tuple[Any, int, list[Any]]] = []
 
     def notify(delivery: Any, zxid: int, ends_batch: bool) -> None:
-        late.append((delivery, zxid, list(delivery._member.tree.events)))
+        late.append((delivery, zxid, list(delivery._state.tree.events)))
 
     def change(original: Any) -> Any:
         def flush(flusher: Any) -> None:
@@ -221,7 +225,7 @@ def _a_checkpoint_without_the_sequence_numbers() -> list[Plant]:
 
 
 def _forwarded_commands_keep_their_time() -> list[Plant]:
-    return [(Member, "stamped", lambda _: lambda member, commands: commands)]
+    return [(Leadership, "stamped", lambda _: lambda leadership, commands: commands)]
 
 
 def _ttl_nodes_expire_by_the_wall_clock() -> list[Plant]:
@@ -257,6 +261,8 @@ PLANTED: dict[str, Callable[[], list[Plant]]] = {
         _ttl_nodes_expire_by_the_wall_clock,
         _the_level_is_not_stored,
         *IN_PROXIES,
+        *IN_OPERATIONS,
+        *IN_FEATURES,
     )
 }
 
@@ -272,14 +278,16 @@ def planted(name: str) -> Iterator[None]:
 
 def seeds_for(name: str, count: int) -> Iterator[int]:
     """The first seeds that could find this bug."""
-    needs_proxies = PLANTED[name] in IN_PROXIES
-    return itertools.islice((seed for seed in itertools.count() if has_proxies(seed) or not needs_proxies), count)
+    plant = PLANTED[name]
+    can_find = has_proxies if plant in IN_PROXIES else IN_FEATURES.get(plant, lambda _seed: True)
+    return itertools.islice(filter(can_find, itertools.count()), count)
 
 
-def finds(seed: int) -> str:
-    """What a run of this seed finds; empty for nothing."""
+def finds(name: str, seed: int) -> str:
+    """What a run of this seed finds, in the bug's scenario if it has one; empty for nothing."""
+    scenario = IN_OPERATIONS.get(PLANTED[name])
     try:
-        run(seed)
+        run_scenario(scenario, seed) if scenario else run(seed)
     except Violation as violation:
         lines = str(violation).splitlines()
         return next((line for line in reversed(lines) if "Violation" in line), lines[-2])
@@ -296,7 +304,7 @@ def main() -> None:
         found: list[tuple[int, str]] = []
         with planted(name):
             for seed in seeds_for(name, arguments.seeds or SEEDS_MOST):
-                if fault := finds(seed):
+                if fault := finds(name, seed):
                     found.append((seed, fault))
                     if not arguments.seeds:
                         break

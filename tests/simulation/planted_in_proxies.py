@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from znoded.daemon.front_end import FrontEnd
 from znoded.proxy.copy import Copy
+from znoded.proxy.feed.backlog import Backlog
+from znoded.proxy.feed.feed import Feed
 from znoded.proxy.proposals import Proposals
-from znoded.proxy.proxy import Proxy
 from znoded.proxy.upstream import Upstream
-from znoded.server.feed.backlog import Backlog
-from znoded.server.feed.feed import Feed
-from znoded.server.front_end import FrontEnd
 
 #: In a class or module, the attribute `name` becomes what the function makes of the original.
 Plant = tuple[Any, str, Callable[[Any], Any]]
@@ -26,7 +25,10 @@ def _a_proxy_reads_without_confirmation() -> list[Plant]:
 
 
 def _a_proxy_does_not_report_again() -> list[Plant]:
-    return [(Proxy, "leader_reached", lambda _: lambda proxy: proxy.feed.reports_lost())]
+    def change(reached: Any) -> Any:
+        return lambda server: server.feed.reports_lost() if server.config.is_proxy else reached(server)
+
+    return [(FrontEnd, "leader_reached", change)]
 
 
 def _proxies_are_not_told_of_lost_reports() -> list[Plant]:
@@ -59,15 +61,11 @@ def _a_proxy_drops_what_comes_during_a_snapshot() -> list[Plant]:
     return [(Copy, "committed", change)]
 
 
-def _a_lagging_proxy_keeps_its_clients() -> list[Plant]:
-    return [(Proxy, "_tick", lambda _: FrontEnd._tick)]
-
-
 def _a_proxy_closes_connections_at_a_change() -> list[Plant]:
     def change(started: Any) -> Any:
         def closing(upstream: Any) -> None:
             started(upstream)
-            upstream._front.abort_clients(lambda _connection: True)
+            upstream._front.state.admission.abort(lambda _connection: True)
 
         return closing
 
@@ -83,6 +81,5 @@ IN_PROXIES = (
     _a_proxy_resumes_one_batch_late,
     _a_proxy_never_resumes,
     _a_proxy_drops_what_comes_during_a_snapshot,
-    _a_lagging_proxy_keeps_its_clients,
     _a_proxy_closes_connections_at_a_change,
 )

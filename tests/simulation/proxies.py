@@ -53,6 +53,7 @@ class Proxies:
         self._pause_s = chance.choice((0.25, 0.7))
         kinds = (self._kill, self._stop, self._pause, self._set_clock, self._slow_down, self._cut, self._break_off)
         self._weights: dict[Callable[[ProxyHost], None], int] = {kind: chance.choice((0, 1, 3)) for kind in kinds}
+        self._weights[self._block] = chance.choice((0, 1, 3))
         self._weights[self._break_above] = chance.choice((1, 3))
         self._weights[self._mend] = 1 + sum(self._weights.values()) // 2
         if not is_wanted:
@@ -113,9 +114,13 @@ class Proxies:
     def _make_trouble(self) -> None:
         if self.simulation.is_calm:
             return
+        self.strike()
+        self.simulation.world.at(self.chance.expovariate(1 / self._pause_s), "a proxy's trouble", self._make_trouble)
+
+    def strike(self) -> None:
+        """One piece of trouble."""
         (kind,) = self.chance.choices(list(self._weights), list(self._weights.values()))
         kind(self.chance.choice(list(self.hosts.values())))
-        self.simulation.world.at(self.chance.expovariate(1 / self._pause_s), "a proxy's trouble", self._make_trouble)
 
     def _kill(self, host: ProxyHost) -> None:
         self.simulation.reached["proxy killed"] += host.runs
@@ -156,6 +161,17 @@ class Proxies:
             direction.cuts.update(upstreams)
         host.note(f"is cut off: up {host.up}, down {host.down}")
 
+    def _block(self, host: ProxyHost) -> None:
+        """In one direction its connection stalls, or large writes are lost on any."""
+        direction = self.chance.choice((host.up, host.down))
+        if host.pipe is not None and self.chance.random() < 0.5:
+            self.simulation.reached["stalled proxy connection"] += 1
+            direction.stalled.add(host.pipe)
+        else:
+            self.simulation.reached["large writes of a proxy lost"] += 1
+            direction.max_bytes = self.chance.choice((100, 400))
+        host.note(f"is blocked: up {host.up}, down {host.down}")
+
     def _break_off(self, host: ProxyHost) -> None:
         if host.pipe is not None:
             host.note("loses its connection")
@@ -191,11 +207,22 @@ class Proxies:
             if not host.runs:
                 host.start()
 
+    def can_follow(self, host: ProxyHost, members: set[int]) -> bool:
+        """Whether its list of upstreams leads to the cluster: most of them have to, if it has a copy of another one."""
+        cluster = self.simulation.clusters.current
+        assert cluster is not None
+        following = {
+            each.number for each in self.hosts.values() if each.pipe and each.member.backend.cluster_id == cluster.id
+        }
+        count = len((members | following - {host.number}).intersection(host.upstreams))
+        is_new = not host.runs or host.member.backend.cluster_id in ("", cluster.id)
+        return count > (0 if is_new else len(host.upstreams) / 2)
+
     def have_caught_up(self, machine: Machine) -> bool:
         return all(
             host.serves
-            and not host.member.upstream.fault
-            and not host.member.outstanding
+            and not host.member.backend.fault
+            and not host.member.backend.outstanding
             and host.tree.zxid == machine.tree.zxid
             for host in self.hosts.values()
         )
@@ -206,7 +233,7 @@ class Proxies:
             oldest = max(host.tree.history.oldest, machine.tree.history.oldest)
             is_same = state(host.tree, oldest) == state(machine.tree, oldest)
             require(is_same, "P1", f"proxy {host.number} has caught up, and differs from member {machine.number}")
-            self.simulation.reached["change of upstream"] += host.member.upstream.changes
+            self.simulation.reached["change of upstream"] += host.member.backend.changes
             self.simulation.reached["chain"] += host.pipe is not None and host.pipe.upstream in self.hosts
 
     def change_upstream(self) -> None:
@@ -225,14 +252,14 @@ class Proxies:
             if client.line is not None and client.is_connected and client.line.machine_number in self.hosts
             if client.timeout_ms >= PATIENT_MS or not is_cut
         ]
-        changes = host.member.upstream.changes
+        changes = host.member.backend.changes
         snapshots = simulation.reached["proxy snapshot"]
         if is_cut:
             self.chance.choice((host.up, host.down)).cuts.add(host.pipe.upstream)
             host.note("is cut off from its upstream")
         else:
             self._break_off(host)
-        upstream = host.member.upstream
+        upstream = host.member.backend
         simulation._await("new upstream", lambda: upstream.changes > changes and not upstream.fault)
         simulation.let_pass(CALM_S)
         if simulation.reached["proxy snapshot"] == snapshots:

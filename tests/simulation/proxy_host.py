@@ -1,10 +1,11 @@
-"""One simulated machine that runs a proxy: the real `Proxy`, `Upstream` and `Feed`, on the world's network."""
+"""One simulated machine that runs a proxy: the real `FrontEnd`, `Upstream` and `Feed`, on the world's network."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
+from unittest.mock import patch
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionRefusedError
@@ -15,10 +16,11 @@ from tests.simulation.pipes import Direction, Pipe, PipeEnd
 from tests.simulation.reference import ObservedTree
 from tests.simulation.world import Process, ProcessReactor
 from tests.zab_raft.core.history import require
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.proxy import assemble_proxy
+from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.link import Route
-from znoded.proxy.proxy import Proxy
 from znoded.proxy.upstream import Upstream
-from znoded.server.feed.listener import proxy_acceptor
 from znoded.tree.tables import ReadTable
 
 if TYPE_CHECKING:
@@ -26,19 +28,6 @@ if TYPE_CHECKING:
 
 #: When TCP repeats a SYN that got no answer.
 SYN_AGAIN_S = 1.0
-
-
-class ObservedProxy(Proxy):
-    """Tells when it replaces its copy."""
-
-    is_loading = False
-    before_load: Callable[[], None]
-
-    def load(self, read_table: ReadTable) -> None:
-        self.before_load()
-        self.is_loading = True
-        super().load(read_table)
-        self.is_loading = False
 
 
 async def _open_no_port(*_arguments: object) -> None:
@@ -59,7 +48,8 @@ class ProxyHost:
         self.up, self.down = Direction(), Direction()
         self.pipes: list[Pipe] = []
         self.process: Process | None = None
-        self.member: ObservedProxy
+        self.member: FrontEnd[Upstream]
+        self.is_loading = False
         self.tree: ObservedTree
         #: When something last happened to it or to its network.
         self.trouble_s = 0.0
@@ -79,11 +69,13 @@ class ProxyHost:
 
     @property
     def is_listening(self) -> bool:
-        return self.process is not None and self.member.serving and not self.member.is_draining
+        return (
+            self.process is not None and self.member.availability.serving and not self.member.availability.is_draining
+        )
 
     @property
     def serves(self) -> bool:
-        return self.process is not None and not self.process.is_paused and self.member.serving
+        return self.process is not None and not self.process.is_paused and self.member.availability.serving
 
     def has_kept(self, session_id: int, since_s: float) -> bool:
         """Whether the process that runs now heard the session since then, and still has its connection."""
@@ -111,15 +103,22 @@ class ProxyHost:
         config = proxy_config(self.number, self.upstreams, proxies.backlog_bytes, self.simulation.config_of(1))
         reactor = ProcessReactor(process, self._wants_to_end)
         make_upstream = partial(Upstream, shuffle=proxies.chance.shuffle)
-        self.member = ObservedProxy(config, reactor, (), Route(partial(self._connect, process)), make_upstream)
-        self.member._host_name = "proxy"  # its length decides how long a status takes
+        with patch("socket.gethostname", lambda: "proxy"):  # its length decides how long a status takes
+            proxy = assemble_proxy(config, reactor, (), Route(partial(self._connect, process)), make_upstream)
+        self.member, self.health = proxy.front_end, proxy.health
         self.member.listeners.open = _open_no_port  # type: ignore[method-assign]
-        self.member.before_load = partial(proxies.witness.loads_snapshot, self)
+        self.member.load = partial(self._load, self.member.load)  # type: ignore[method-assign]
         self.tree = cast(ObservedTree, self.member.tree)
         self.tree.observe = self.simulation.reference.applied
         self.tree.loaded = self.simulation.reference.loaded
         self.simulation.proxy_began(self)
         self.member.start().addErrback(self._failed)
+
+    def _load(self, load: Callable[[ReadTable], None], read_table: ReadTable) -> None:
+        self.proxies.witness.loads_snapshot(self)
+        self.is_loading = True
+        load(read_table)
+        self.is_loading = False
 
     def _failed(self, failure: Failure) -> None:
         self.world.fault = self.world.fault or f"proxy {self.number} failed: {failure.getTraceback()}"
@@ -162,7 +161,7 @@ class ProxyHost:
             self.process.resume()
 
     def _look(self) -> None:
-        upstream = self.member.upstream
+        upstream = self.member.backend
         link = upstream._link if upstream._is_started else None
         if (self.pipe.near.protocol if self.pipe else None) is not link:
             self.pipe = link and self.pipe_of(link)
@@ -186,10 +185,10 @@ class ProxyHost:
         if self.up == self.down == Direction():
             return
         self.note("has a good network again")
-        impaired = [pipe for pipe in self.pipes if self.is_impaired(pipe.upstream)]
-        for direction in (self.up, self.down):
-            direction.delay_s = direction.bytes_per_s = 0.0
-            direction.cuts.clear()
+        stalled = self.up.stalled | self.down.stalled
+        impaired = [pipe for pipe in self.pipes if self.is_impaired(pipe.upstream) or pipe in stalled]
+        self.up.heal()
+        self.down.heal()
         for pipe in impaired:
             if self.proxies.chance.random() < 0.3:
                 pipe.break_off()
@@ -212,7 +211,7 @@ class ProxyHost:
             connected.errback(ConnectionRefusedError())
         else:
             front_end = server.member
-            incoming = proxy_acceptor(front_end._reactor, front_end.config, front_end.feed).buildProtocol(None)
+            incoming = proxy_acceptor(front_end.reactor, front_end.config, front_end.feed).buildProtocol(None)
             link, pipe = factory.buildProtocol(None), Pipe(self.world, self.proxies.chance, self.number, number)
             near = PipeEnd(pipe, process, link, self.up)
             near.on_arrival = self._heard_above

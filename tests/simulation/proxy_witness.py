@@ -3,7 +3,7 @@
 P1  a proxy never finds its copy wrong, and one that has caught up has the members' tree
 P2  it closes a client's connection only for a documented reason, and a change of its upstream is none
 P3  it loads a snapshot only if its upstream's backlog does not reach back far enough
-P4  one that lags or is cut off sends each client away after half of its session timeout
+P4  one that is cut off, or lags by more than `proxy.max_lag_ms`, sends each client away after half of its timeout
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING
 from tests.simulation.line import Line
 from tests.simulation.trouble import ELECTION_MS, TICK_MS
 from tests.zab_raft.core.history import require
+from znoded.server.leases import SLACK_MS
 from znoded.server.session_reports import report_interval_ms
+from znoded.server.silence import silent_at_ms
 
 if TYPE_CHECKING:
     from tests.simulation.proxies import Proxies
@@ -31,6 +33,8 @@ class ProxyWitness:
         self._proxies = proxies
         self._simulation = proxies.simulation
         self._world = proxies.simulation.world
+        #: The cluster id of each proxy's last snapshot.
+        self._clusters: dict[int, str] = {}
         #: The connections with a session at the last look.
         self._open: set[Line] = set()
         #: Those that a proxy closed while they had their session.
@@ -43,18 +47,25 @@ class ProxyWitness:
         if session is None or session.attach != connection.attach or line.is_given_up:
             return
         self.dismissed.add(line)
-        is_old = proxy.upstream.leader_silent_ms > session.timeout_ms / 2
-        has_reason = is_old or host.is_stopping or proxy.is_loading or proxy.turns_clients_away
+        is_old = proxy.leases.lapse_ms(connection, session.timeout_ms) <= proxy.state.monotonic_ms() + SLACK_MS
+        is_silent = connection.live is not None and proxy.state.monotonic_ms() >= silent_at_ms(connection.live)
+        has_reason = is_old or is_silent or host.is_stopping or host.is_loading or proxy.availability.turns_clients_away
+        has_reason |= self._simulation.features.moves.may_disconnect(proxy.tree, session.id)
         require(has_reason, "P2", f"proxy {host.number} closes the connection of session {session.id:x}")
         self._simulation.reached["client sent away for lag"] += is_old
 
     def loads_snapshot(self, host: ProxyHost) -> None:
-        if not host.member.upstream.cluster_id or not host.tree.zxid:
+        cluster = host.member.backend.cluster_id
+        before, self._clusters[host.number] = self._clusters.get(host.number), cluster
+        if before != cluster or not host.tree.zxid:
             return
         self._simulation.reached["proxy snapshot"] += 1
-        server = self._proxies.server(host.pipe_of(host.member.upstream._link).upstream)
-        could_resume = self._proxies.keeps_all and server.member.feed.backlog._loaded.log_index <= host.tree.zxid
-        is_same_process = server.process is host.pipe_of(host.member.upstream._link).far.process
+        server = self._proxies.server(host.pipe_of(host.member.backend._link).upstream)
+        could_resume = (
+            self._proxies.keeps_all
+            and server.member.feed.backlog._loaded.log_index <= host.member.backend._copy.position.log_index
+        )
+        is_same_process = server.process is host.pipe_of(host.member.backend._link).far.process
         text = f"proxy {host.number} loads a snapshot, and {server.number} has all after zxid {host.tree.zxid}"
         require(not (could_resume and is_same_process), "P3", text)
 
@@ -75,8 +86,10 @@ class ProxyWitness:
         self._world.at(LOOK_S, "looks at proxies", self.look)
 
     def _apart_s(self, host: ProxyHost) -> float:
-        """How long it has lacked a command that was applied elsewhere, or nothing of it has reached an upstream."""
+        """How long it has lagged by more than it may, or nothing of it has reached an upstream."""
         applied = self._simulation.reference.applied_at
         place = bisect_right(applied, (host.tree.zxid, float("inf")))
         since_s = applied[place][1] if place < len(applied) else self._world.now_s
-        return self._world.now_s - min(since_s, host.heard_above_s)
+        return self._world.now_s - min(
+            since_s + host.member.config.proxy.max_lag_ms / 1000 / host.rate, host.heard_above_s
+        )

@@ -31,7 +31,7 @@ class Probes:
         return all(self._told[machine.number] == "" for machine in running)
 
     def _look(self, machine: Server) -> None:
-        machine.member.look_at_readiness().addCallback(partial(self._answered, machine))
+        machine.member.role.readiness().addCallback(partial(self._answered, machine))
 
     def _answered(self, machine: Server, missing: str) -> None:
         self._told[machine.number] = missing

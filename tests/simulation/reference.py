@@ -6,14 +6,16 @@ that any read can be compared with the state that it says it saw.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from tests.zab_raft.core.history import require
 from znoded.jute.errors import ErrorCode
-from znoded.jute.ops import Op
+from znoded.jute.ops import EventType, Op
 from znoded.server.connection import ClientConnection
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES
+from znoded.tree.moves.state import roots_of
 from znoded.tree.tables import ReadTable
 from znoded.tree.tree import Applied, Event, Tree
 
@@ -129,6 +131,10 @@ class Reference:
         self.changes_of: dict[bytes, list[tuple[int, int]]] = {}
         self.changes: list[tuple[int, int, bytes]] = []
         self.ended: set[int] = set()
+        #: The first zxid of each cluster that a restore or a recovery began. The steps that it lost are kept.
+        self.losses: list[int] = []
+        #: Each is called when a command is first applied, with the tree after it.
+        self.observers: list[Callable[[Tree, Step], None]] = []
         self._admitted = admitted
         self._ended = ended
         self._now_s = now_s
@@ -138,6 +144,9 @@ class Reference:
     def applied(self, tree: Tree, index: int, command: bytes, result: Applied) -> None:
         """A member applied a command."""
         known = self.steps.get(index)
+        if known is None and self.has_loss_between(index, self.last):  # by a member that was given up
+            self.steps[index] = Step(command, result, list(tree.events), State.of(tree))
+            return
         if known is None:
             require(index > self.last, "S5", f"index {index} is applied first behind {self.last}")
             self._put_down(tree, index, command, result)
@@ -146,6 +155,18 @@ class Reference:
         require(known.result == result, "X4", f"two results at index {index}: {known.result} and {result}")
         require(known.events == tree.events, "X4", f"other events at index {index}")
         self.same_state(tree, index)
+
+    def bootstrapped(self, tree: Tree, is_after_loss: bool) -> None:
+        """A new cluster begins with this state, which no command made."""
+        self._put_down(tree, tree.zxid, b"", (0, 0, 0, 0, b""))
+        if is_after_loss:
+            self.losses.append(tree.zxid)
+
+    def losses_before(self, zxid: int) -> int:
+        return bisect_right(self.losses, zxid)
+
+    def has_loss_between(self, after: int, until: int) -> bool:
+        return self.losses_before(after) < self.losses_before(until)
 
     def loaded(self, tree: Tree) -> None:
         """A member begins with a stored state."""
@@ -166,6 +187,17 @@ class Reference:
         require(step is not None, "X5", f"no command has the zxid {zxid}")
         assert step is not None
         return step.state
+
+    def moved_roots(self, tenant: bytes, zxid: int) -> list[tuple[int, bytes]]:
+        """The tops of a tenant's subtrees that a move loaded or purged: in the history, but without a live event."""
+        step = self.steps[zxid]
+        before, after = self.steps[max(each for each in self.steps if each < zxid)].state.nodes, step.state.nodes
+        told = {path for _, path, _ in step.events}
+        return [
+            (int(EventType.NODE_CREATED if path in after else EventType.NODE_DELETED), path)
+            for path in roots_of(tenant)
+            if (path in before) != (path in after) and path not in told
+        ]
 
     def changes_between(self, path: bytes, after: int, until: int) -> Iterable[tuple[int, int]]:
         """The events of a path with zxids above `after`, up to `until`."""
@@ -188,6 +220,8 @@ class Reference:
         session_id, _, sequence, error, _ = result
         if len(command) < HEAD_BYTES:
             return
+        for observer in self.observers:
+            observer(tree, step)
         op = step.op
         if op in (Op.CREATE_SESSION, ATTACH):
             return

@@ -7,6 +7,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from tests.simulation.reference import Step
+from tests.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import require
 from znoded.server.session_reports import REPORTS_PER_TICK
 from znoded.tree.commands import HEAD
@@ -32,6 +33,11 @@ class SessionWitness:
         self._leased_until_s: dict[int, float] = {}
         self._expired_s: dict[int, float] = {}
 
+    def history_lost(self) -> None:
+        """Sessions that had expired may be back."""
+        self._expired_s.clear()
+        self._decisions.clear()
+
     def touched(self, session_id: int, number: int) -> None:
         """A member or a proxy heard a session."""
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
@@ -55,7 +61,7 @@ class SessionWitness:
             require(early_s < CLOCK_S, "X8", text)
 
     def _check_lease(self, session_id: int) -> None:
-        if session_id in self._expired_s:
+        if session_id in self._expired_s and not self._simulation.features.moves.cut_short(session_id):
             early_s = self._leased_until_s.get(session_id, 0.0) - self._expired_s[session_id]
             require(early_s < CLOCK_S, "X8", f"session {session_id:x} expired {early_s:.3f} s before its lease ended")
 
@@ -78,13 +84,15 @@ class SessionWitness:
         live = leader.member.sessions.get(session_id)
         if live is None:
             return "its leader did not know it"
+        if self._simulation.features.moves.cut_short(session_id):
+            return ""
         timeout_s = live.timeout_ms / 1000 / leader.rate - CLOCK_S
         if not leader.leads:
             return f"member {leader.number} did not lead"
         since_s = max(leader.leads_since_s, leader.resumed_s)
         if now_s - since_s < timeout_s:
             return f"member {leader.number} leads, or goes on, for {now_s - since_s:.3f} s, its timeout is {timeout_s}"
-        on_its_way_s = self._simulation.config_of(leader.number).tick_ms / 1000 / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
+        on_its_way_s = TICK_MS / 1000 / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
         for touch_s, number in self._touches.get(session_id, ()):
             teller, since_s = self._teller(session_id, number, touch_s)
             known_s = touch_s + CLOCK_S if number == leader.number else since_s + on_its_way_s
@@ -118,7 +126,7 @@ class SessionWitness:
             and teller.serves
             and teller.voter is not None
             and teller.voter.id in leader.replica.roster.members  # one that was removed can tell nobody
-            and not network.is_cut(number, leader.number)
+            and not network.is_impaired(number, leader.number)
             and teller.leader_since_s < since_s
             and leader.leads_since_s < since_s
         )

@@ -11,37 +11,39 @@ import tempfile
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, cast
 
 from tests.simulation.calls import Call, check_read
 from tests.simulation.client import REGISTERS, Client
 from tests.simulation.clocks import Clocks
-from tests.simulation.config import member_config, server_line
+from tests.simulation.clusters import Clusters
+from tests.simulation.config import member_config
 from tests.simulation.disk_faults import DiskFaults
+from tests.simulation.features import Features
 from tests.simulation.laws import simulated
 from tests.simulation.line import Line
-from tests.simulation.linearizability import is_linearizable, operations
-from tests.simulation.machine import Machine, Voters, quick_directory
+from tests.simulation.linearizability import Register, is_linearizable, operations
+from tests.simulation.machine import Machine, quick_directory
 from tests.simulation.network import Network, WorldPeers
+from tests.simulation.operator import Operator, has_operations
 from tests.simulation.proxies import Proxies, Server, has_proxies
 from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.readiness import Probes
-from tests.simulation.reference import NumberedConnection, Reference, Step
+from tests.simulation.reference import NumberedConnection, Reference, State, Step
 from tests.simulation.sessions import SessionWitness
 from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
 from tests.simulation.world import Process, World
 from tests.simulation.write_order import WriteOrder, asked_in
 from tests.tree.test_checkpoint_tables import state
-from tests.zab_raft.core.history import History, Violation, require
+from tests.zab_raft.core.history import Violation, require
 from tests.zab_raft.replica.hand_over import hand_over
 from znoded.config import Config
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
-from znoded.server.membership import configured_roster
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.messages import Message
 from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
@@ -61,22 +63,27 @@ class Simulation:
     #: What shows a run again.
     module = "tests.simulation"
     may_have_proxies = True
+    may_have_operations = True
+    may_have_tenant = True
+    settings_may_differ = True
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         self.seed = seed
         self.directory = directory
         self.world = World(seed, show)
         self.chance = self.world.chance
+        self.operator = Operator(self, self.may_have_operations and has_operations(seed))
         self.trouble = self._drawn_trouble()
+        if self.operator.begins_standalone:
+            self.trouble = replace(self.trouble, members=1, learners=0)
         #: How often the run came to what it is meant to try.
         self.reached: Counter[str] = Counter()
         self.last_words = ""
         #: The greatest zxid that a client saw the effect of.
         self.visible = 0
         self.calls: list[Call] = []
-        self.voters = Voters()
+        self.clusters = Clusters(self)
         self.disk_faults = DiskFaults(self)
-        self.history = History(cast(Any, SimpleNamespace(members=self.voters)))
         self._order = WriteOrder()
         self.reference = Reference(self._order.admitted, self._session_ended, lambda: self.world.now_s)
         self.sessions = SessionWitness(self)
@@ -85,21 +92,21 @@ class Simulation:
         #: The clients ask for nothing more by themselves.
         self.is_quiet = False
         self.proxies = Proxies(self, self.may_have_proxies and has_proxies(seed))
+        self.features = Features(self)
         self._place = 0
         self._line_count = 0
         self.lines: dict[Line, int] = {}
         #: So long nothing that a client sends arrives, not by a new connection either.
         self._unreachable_until_s = 0.0
-        self._sequential: set[bytes] = set()
-        self._configs: dict[int, Config] = {}
-        #: The members in the configuration of those that were wiped: who wipes one writes down who is there now.
-        self._tables: dict[int, dict[int, str]] = {}
+        #: Sequential names, with the number of losses before each.
+        self._sequential: set[tuple[int, bytes]] = set()
+        self._configs: dict[tuple[object, ...], Config] = {}
         #: The trouble is over.
         self.is_calm = False
-        self._removed: set[int] = set()
         founding = range(1, self.trouble.members + self.trouble.learners + 1)
-        self._founding = {number: self._role(number) for number in founding}
-        self.history.configurations[0] = configured_roster(self.config_of(1)).configuration
+        roles = {} if self.operator.begins_standalone else {number: self._role(number) for number in founding}
+        for number in founding:
+            self.operator.edit(number, roles)
         self.machines = {number: self._machine(number) for number in founding}
         self.clients = [
             Client(self, number, number > 1 and self.chance.random() < 0.25, number == ADMIN)
@@ -112,17 +119,15 @@ class Simulation:
         """Until the end, or raise what was violated, with the seed and the last events."""
         try:
             with simulated(self):
-                self._run()
+                try:
+                    self._run()
+                finally:
+                    lines = "\n".join(self.world.trace)  # before the servers end
         except Exception as error:
-            lines = "\n".join(self.world.trace)
             raise Violation(
                 f"{lines}\n{type(error).__name__} {error}\nseed {self.seed}, to see all of it:"
                 f" python -m {self.module} {self.seed}"
             ) from error
-        finally:
-            with simulated(self):
-                for server in self.servers:
-                    server.end(is_heard=False)
 
     def _run(self) -> None:
         weather = self.network.weather
@@ -135,10 +140,13 @@ class Simulation:
             client.start()
         self.world.at(self.trouble.pause_s, "trouble", self._make_trouble)
         self.versions.start()
+        self.features.start()
+        self.operator.start()
         self.let_pass(self.trouble.lasts_s)
         self._end_trouble()
         self._await("leader", self._has_leader)
         self._await("new feature level", lambda: self._has_leader() and self.versions.have_risen())
+        self.features.finish()
         self._await("equal members", self._settles)
         probes = Probes(self)
         self._await("ready members", partial(self._are_ready, probes))
@@ -184,12 +192,20 @@ class Simulation:
         return "learner" if number > self.trouble.members else "voter"
 
     def config_of(self, number: int) -> Config:
-        if number not in self._configs:
-            roles = dict(self._tables.get(number, self._founding))
-            roles.setdefault(number, "voter")
-            backlog_bytes = self.proxies.backlog_bytes
-            self._configs[number] = member_config(number, roles, self.directory, self.trouble, backlog_bytes)
-        return self._configs[number]
+        roles = self.operator.files[number]
+        key = number, *roles.items()
+        if key not in self._configs:
+            self._configs[key] = member_config(
+                number, roles, self.directory, self.trouble, self.proxies.backlog_bytes, self.operator.allows_reconfig
+            )
+        return self.features.configured(number, self._configs[key])
+
+    def machine(self, number: int) -> Machine:
+        """The machine with this number, which is new if there was none."""
+        if number not in self.machines:
+            self.machines[number] = self._machine(number)
+            self.operator.files.setdefault(number, {number: "voter", **self.operator.members()})
+        return self.machines[number]
 
     def _machine(self, number: int) -> Machine:
         machine = Machine(self, number)
@@ -211,7 +227,7 @@ class Simulation:
         """Called by the process of a proxy, before that starts."""
 
     def _running(self) -> list[Machine]:
-        return [machine for machine in self.machines.values() if machine.has_entered]
+        return [machine for machine in self.machines.values() if machine.is_in_cluster]
 
     def leader(self) -> Machine | None:
         leaders = [machine for machine in self._running() if machine.leads]
@@ -221,24 +237,38 @@ class Simulation:
 
     def _frame_sent(self, end: WorldPeers, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
         if kind is FrameKind.RAFT:
-            self.history.leaves(cast(Any, self.voters[end.identity.raft_id]), cast(Message, record))
+            machine = self.machines[end.number]
+            machine.history.leaves(cast(Any, machine.voter), cast(Message, record))
 
     def _frame_received(self, end: WorldPeers, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        voter = self.voters[end.identity.raft_id]
+        machine = self.machines[end.number]
+        voter = machine.last_voter
         commit = voter.node.committed_index if voter.node else 0
         self.reached[type(record).__name__] += 1
-        self.versions.frame_arrives(self.machines[end.number], kind, record)
+        self.versions.frame_arrives(machine, kind, record)
         end.handler.received(raft_id, kind, record)
         if kind is FrameKind.RAFT and voter.node:
-            self.history.stepped(cast(Any, voter), cast(Message, record), commit)
+            machine.history.stepped(cast(Any, voter), cast(Message, record), commit)
 
     # ---- clients
+
+    @property
+    def admin(self) -> Client:
+        return self.clients[ADMIN - 1]
+
+    def history_lost(self, before: State, after: State) -> None:
+        """A restore or a recovery has taken the cluster from one state to another."""
+        self._order.history_lost(before.sessions, after.sessions)
+        self.reference.ended |= before.sessions.keys() - after.sessions.keys()
+        self.sessions.history_lost()
+        self.clocks.history_lost()
+        self.features.history_lost()
 
     def line(self, machine: Server, frame: Callable[[bytes], None], closed: Callable[[], None]) -> Line:
         """A new connection of a client to the member or proxy that runs on this machine."""
         assert machine.process is not None
         self._line_count += 1
-        connection = NumberedConnection(machine.member, self._line_count)
+        connection = NumberedConnection(machine.member.connections, self._line_count)
         line = Line(self.world, machine.process, connection, machine.number, self._line_count, frame, closed)
         line.touched = partial(self._touched, line)
         if isinstance(machine, ProxyHost):
@@ -291,8 +321,9 @@ class Simulation:
         self.visible = max(self.visible, call.zxid)
         if call.op == Op.CREATE and not error and call.flags in _SEQUENTIAL:
             path = Reader(body).ustring() or b""
-            require(path not in self._sequential, "X1", f"{call}: {path.decode()} was given twice")
-            self._sequential.add(path)
+            name = self.reference.losses_before(call.zxid), path
+            require(name not in self._sequential, "X1", f"{call}: {path.decode()} was given twice")
+            self._sequential.add(name)
 
     def read_answered(self, client: Client, call: Call) -> None:
         check_read(call, self.reference.state(call.zxid))
@@ -338,8 +369,9 @@ class Simulation:
             (trouble.hand_over, self._hand_over),
             (trouble.checkpoint, self._checkpoint),
             (trouble.wall_clock, self._set_clock),
-            (trouble.change, self._change),
+            (trouble.change, self.operator.resize_by_reconfig),
             (trouble.lines, self._trouble_line),
+            (trouble.burst, self._burst),
         ]
         self.chance.choices([act for _, act in kinds], [weight for weight, _ in kinds])[0]()
 
@@ -456,36 +488,14 @@ class Simulation:
         machine = self._some()
         if machine and machine.process:
             machine.wall_offset_s = self.chance.choice((-3600.0, -0.5, 0.0, 3600.0))
+            if self.clusters.wanted:
+                machine.wall_offset_s = max(machine.wall_offset_s, self.operator.disasters.least_offset_s)
             machine.process.wall_offset_s = machine.wall_offset_s
 
-    def _change(self) -> None:
-        """Ask for other members. One that left is wiped, and may come back as another."""
-        leader = self.leader()
-        if leader is None:
-            return
-        roster = leader.replica.roster
-        present = sorted(member.number for member in roster.members.values())
-        # Another member may know already of one that this leader does not: who wipes that, wipes a member.
-        entered = [machine for machine in self.machines.values() if machine.has_entered]
-        known = {member.number for machine in entered for member in machine.replica.roster.members.values()}
-        absent = [number for number in range(1, self.trouble.members + 3) if number not in known]
-        admin = self.clients[ADMIN - 1]
-        if absent and (len(present) < 3 or self.chance.random() < 0.5):
-            number = self.chance.choice(absent)
-            machine = self.machines.get(number)
-            if machine is None:
-                self.machines[number] = machine = self._machine(number)
-            if machine.path.exists():
-                machine.end()
-                machine.wipe()
-                self._tables[number] = dict.fromkeys(present, "voter")
-                self._configs.pop(number, None)
-            role = self.chance.choice(("participant", "participant", "observer"))
-            if admin.ask_reconfig(server_line(number, role), None) and not machine.runs:
-                machine.start()
-        elif len(present) > 1:
-            admin.ask_reconfig(None, b"%d" % self.chance.choice(present))
-        self.reached["reconfig"] += 1
+    def _burst(self) -> None:
+        client = self.chance.choice(self.clients)
+        self.reached["burst"] += client.is_connected
+        client.ask_burst()
 
     def _trouble_line(self) -> None:
         """A connection of a client breaks, stalls, falls silent, or its client stops reading."""
@@ -511,6 +521,7 @@ class Simulation:
         self.is_calm = True
         weather = self.network.weather
         weather.late = weather.repeat = weather.no_room = 0.0
+        self.features.end_trouble()
         self._heal()
         self.disk_faults.mend()
         self._resume_all()
@@ -524,7 +535,9 @@ class Simulation:
     def _has_leader(self) -> bool:
         self._tidy()
         leader = self.leader()
-        if leader is None or leader.replica.configuration.joint:
+        if leader is None or leader.replica.configuration.joint or not self.operator.is_done:
+            return False
+        if any(machine.is_stopping for machine in self._running()):  # `_tidy` has yet to start it again
             return False
         self._goals = {client: client.answered + CALLS_AT_THE_END for client in self.clients}
         return True
@@ -549,21 +562,7 @@ class Simulation:
         return probes.all_ready()
 
     def _tidy(self) -> None:
-        """All members run, and those that are none any more, and are not told, do not."""
-        leader = self.leader()
-        if leader is not None and not leader.replica.configuration.joint:
-            members = leader.replica.roster.members
-            numbers = {member.number for member in members.values()}
-            for machine in self.machines.values():
-                is_strange = machine.has_entered and machine.replica.directory.identity.raft_id not in members
-                if is_strange or machine.number not in numbers:
-                    machine.end()
-                    self._removed.add(machine.number)
-                elif not machine.replica.has_entered:  # the change that adds it was still on its way
-                    self._removed.discard(machine.number)
-        for machine in self.machines.values():
-            if not machine.runs and machine.number not in self._removed:
-                machine.start()
+        self.operator.tidy()
         self.proxies.tidy()
 
     def _check_end(self) -> None:
@@ -573,9 +572,17 @@ class Simulation:
         require(all(each == states[0] for each in states), "S5", "members that have applied the same differ")
         self.proxies.check_end(self._running()[0])
         for path in REGISTERS:
-            require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
+            self._check_linearizable(path)
         self.reached["commands"] += len(self.reference.steps)
         self.reached["calls"] += sum(client.answered for client in self.clients)
+
+    def _check_linearizable(self, path: bytes) -> None:
+        """From each loss to the next, beginning with what was kept. An unanswered call may take effect in any."""
+        reference = self.reference
+        for losses, zxid in enumerate((0, *reference.losses)):
+            calls = [each for each in self.calls if each.ended is None or reference.losses_before(each.zxid) == losses]
+            first = Register.of(reference.state(zxid).nodes.get(path)) if zxid else None
+            require(is_linearizable(operations(calls, path), first), "R1", f"{path.decode()} is not linearizable")
 
 
 _SEQUENTIAL = (CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL)

@@ -24,13 +24,11 @@ from unittest.mock import Mock
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
-from tests.simulation.api_holders import Holder, Routes
 from tests.simulation.machine import Machine, quick_directory
 from tests.simulation.proxies import Server
 from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
-from znoded.api.backend import Backend
 from znoded.api.backpressure import Unread
 from znoded.api.dispatch import Api
 from znoded.api.errors import ApiError
@@ -44,8 +42,6 @@ from znoded.tree.acl import SUPER
 from znoded.tree.history.history import Change
 
 WATCHERS = 4
-#: In the runs with proxies.
-HOLDERS = 2
 #: What a stream may end with: its client goes on elsewhere.
 PASSING = {"not_leader", "stopping", "busy", "slow_reader"}
 LOOK_S = 0.1
@@ -237,28 +233,25 @@ class StreamSimulation(Simulation):
     """The same with watchers."""
 
     module = "tests.simulation.streams"
+    may_have_operations = False
+    #: A move leaves gaps in the history, which the watchers here take for faults.
+    may_have_tenant = False
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)
         self.watchers = [Watcher(self, number) for number in range(WATCHERS)]
         #: By the number of the member or proxy, of its last process.
         self.feeds: dict[int, Feed] = {}
-        self.routes: dict[int, Routes] = {}
-        self.holders = [Holder(self, number) for number in range(HOLDERS if self.proxies.hosts else 0)]
-        self.last_token = 0
+        self.features.api.are_wanted |= bool(self.proxies.hosts)
 
     def serve_api(self, server: Server) -> None:
         """Called by the process of a member or proxy that has just begun."""
         member = server.member
         server.tree.history.block_changes = BLOCK_CHANGES
-        backend = Backend(member, member._reactor)
-        if self.holders:
-            backend.start()
-        else:
-            backend.waiting.start()  # without the session in which the API writes
-        feed = Feed(backend, Unread(member._reactor, member.limits.api_unread_bytes, lambda _count: None))
+        backend = self.features.api.routes_of(server).backend
+        feed = Feed(backend, Unread(member.reactor, member.state.limits.api_unread_bytes, lambda _count: None))
         feed.start()
-        self.feeds[server.number], self.routes[server.number] = feed, Routes(backend)
+        self.feeds[server.number] = feed
 
     proxy_began = serve_api
 
@@ -276,7 +269,7 @@ class StreamSimulation(Simulation):
         super()._check_end()
         leader = self.leader()
         assert leader is not None
-        newest = leader.member.zxid
+        newest = leader.member.state.zxid
         self._await("watchers that are told all", lambda: all(watcher.after >= newest for watcher in self.watchers))
         everything: dict[int, Told] = {each[0]: each for each in told_of(all_changes(leader))}
         # What the leader's history no longer has is known from what was applied.

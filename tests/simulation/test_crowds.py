@@ -7,26 +7,26 @@ import pytest
 from tests.simulation.simulation import run
 from znoded.server import read_gate
 from znoded.zab_raft.replica import coalescing as crowd
-from znoded.zab_raft.replica import driver
 from znoded.zab_raft.replica import group_commit as gathering
+from znoded.zab_raft.replica import ready_loop
 
 
 def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
-    has_come = crowd.Crowd.has_come
+    has_come = crowd.BatchWindow.has_come
     waited: set[int] = set()  # writers and readers, told apart by how many are waited for at most
 
-    def noting_waits(self: crowd.Crowd, waiting: int) -> bool:
+    def noting_waits(self: crowd.BatchWindow, waiting: int) -> bool:
         if not (answer := has_come(self, waiting)):
             waited.add(self._most)
         return answer
 
-    monkeypatch.setattr(crowd.Crowd, "has_come", noting_waits)
+    monkeypatch.setattr(crowd.BatchWindow, "has_come", noting_waits)
     monkeypatch.setattr(crowd, "EXPECTED_SHARE", 1)
-    monkeypatch.setattr(gathering, "PATIENCE_PER_WRITE_S", 0.002)
+    monkeypatch.setattr(gathering, "TIMEOUT_PER_WRITE_S", 0.002)
     monkeypatch.setattr(read_gate, "PATIENCE_PER_READ_S", 0.002)
     monkeypatch.setattr(gathering, "BUSY_ENTRIES", 2)
     monkeypatch.setattr(gathering, "CROWD_COMMANDS", 2)
-    monkeypatch.setattr(driver, "CROWD_COMMANDS", 2)
+    monkeypatch.setattr(ready_loop, "CROWD_COMMANDS", 2)
     monkeypatch.setattr(read_gate, "CROWD_CONNECTIONS", 2)
     for seed in (15, 18, 20, 21, 23, 25, 26):
         run(seed)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import time
 from contextlib import nullcontext
 
 import pytest
 
 from tests.fencing.resources import Violation as ResourceViolation
 from tests.simulation import locks
+from tests.support.seeds import first_fresh_seed
 from tests.zab_raft.core.history import Violation
 from znoded.fencing import InProcessGuard
 from znoded.recipes.tenure import Tenure
@@ -32,7 +32,7 @@ def test_seeds_that_failed_once(seed: int) -> None:
 
 
 def test_fresh_seeds() -> None:
-    locks.run_seeds(time.time_ns() // 1_000_000, 3)
+    locks.run_seeds(first_fresh_seed(), 3)
 
 
 def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.planted import PLANTED, finds, planted, seeds_for
+from tests.simulation.planted_in_operations import IN_OPERATIONS
 
 #: Those that nearly every run meets, so that the test takes no time; and two that a few do.
 QUICK = [
@@ -13,17 +14,18 @@ QUICK = [
     "each-member-has-its-own-time", "no-grace-when-the-leader-changes", "a-paused-leader-goes-on-to-expire",
     "a-proxy-reads-without-confirmation", "a-proxy-resumes-one-batch-late",
 ]  # fmt: skip
+QUICK += [name for name, plant in PLANTED.items() if plant in IN_OPERATIONS]
 SEEDS_MOST = 40
 
 
 @pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(seed) for seed in seeds_for(name, SEEDS_MOST))
+        assert any(finds(name, seed) for seed in seeds_for(name, SEEDS_MOST))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PLANTED.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(seed) for seed in seeds_for(name, 10 * SEEDS_MOST))
+        assert any(finds(name, seed) for seed in seeds_for(name, 10 * SEEDS_MOST))

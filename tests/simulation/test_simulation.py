@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import gc
 import os
-import time
 from collections import Counter
 from pathlib import Path
 
 import pytest
+from twisted.internet.defer import fail
+from twisted.logger import capturedLogs
 
+from tests.simulation.laws import simulated
 from tests.simulation.proxies import has_proxies
-from tests.simulation.simulation import run
+from tests.simulation.simulation import Simulation, run
+from tests.support.seeds import first_fresh_seed
+from tests.zab_raft.core.history import Violation
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
 FRESH_SEEDS = int(os.environ.get("ZNODED_FRESH_SEEDS", "40"))
@@ -26,7 +31,7 @@ def test_x4_x6_x7_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: in
 
 def test_no_fresh_seed_finds_anything() -> None:
     """The violation names the seed; put it into `failed_seeds.txt` once it is understood."""
-    first = time.time_ns() // 1_000_000
+    first = first_fresh_seed()
     for seed in range(first, first + FRESH_SEEDS):
         run(seed)
 
@@ -41,7 +46,10 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "refused write", "freeze", "upgrade", "rollback", "level raised under load", "TTL node expired", "Digest",
         "hung disk", "stall", "flipped checkpoint", "flipped log", "repair", "proxy killed", "proxy drained",
         "proxy paused", "proxy slowed", "proxy cut off", "proxy snapshot", "chain", "change of upstream",
-        "client sent away for lag", "connection kept at a change",
+        "client sent away for lag", "connection kept at a change", "one-way link", "large frames lost",
+        "stalled peer connection", "stalled client connection", "stalled proxy connection",
+        "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
+        "wipe", "resize by command", "standalone", "given-up member is told",
     }  # fmt: skip
     assert wanted <= reached.keys()
 
@@ -54,3 +62,22 @@ def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:
 def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
     digests = {run(seed).world.digest.digest() for _ in range(2)}
     assert len(digests) == 1
+
+
+def leave_failure_in_garbage():
+    failed = fail(RuntimeError("nobody handles this"))
+    failed.cycle = failed
+
+
+def test_an_unhandled_failure_in_earlier_garbage_is_no_fault_of_a_run(tmp_path):
+    simulation = Simulation(0, tmp_path)
+    with capturedLogs():
+        leave_failure_in_garbage()
+        with simulated(simulation):
+            gc.collect()
+    assert not simulation.world.fault
+
+
+def test_an_unhandled_failure_in_its_own_garbage_fails_a_run(tmp_path):
+    with pytest.raises(Violation, match="nobody handles this"), simulated(Simulation(0, tmp_path)):
+        leave_failure_in_garbage()

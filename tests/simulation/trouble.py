@@ -46,11 +46,12 @@ class Trouble:
     log_tail_bytes: int
     hung_disk: int
     flip: int
+    burst: int
 
     @classmethod
     def drawn(cls, chance: random.Random) -> Trouble:
         return cls(
-            members=chance.choice((1, 2, 3, 3, 3, 3, 3, 5)),
+            members=chance.choice((1, 2, 3, 3, 3, 3, 4, 5)),
             learners=chance.choice((0, 0, 0, 1)),
             clients=chance.choice((2, 3, 4)),
             lasts_s=chance.choice((3.0, 5.0, 8.0)),
@@ -81,4 +82,5 @@ class Trouble:
             log_tail_bytes=chance.choice((0, 2000)),
             hung_disk=chance.choice((0, 0, 1)),
             flip=chance.choice((0, 2)),
+            burst=chance.choice((0, 0, 1)),
         )

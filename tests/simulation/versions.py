@@ -46,7 +46,8 @@ class Versions:
         """What the process supports that starts on the machine now."""
         if machine.number not in self._installed:
             self._installed[machine.number] = Level.BASE if self._chance.random() < OLD_AT_FIRST_ODDS else CURRENT
-        if self._is_over or _format_of(machine) != CLUSTER_FORMAT:
+        is_standalone = not self._simulation.operator.files[machine.number]
+        if self._is_over or is_standalone or _format_of(machine) != CLUSTER_FORMAT:
             self._installed[machine.number] = CURRENT
         return self._installed[machine.number]
 
@@ -79,7 +80,8 @@ class Versions:
         self.start()
 
     def frame_arrives(self, machine: Machine, kind: FrameKind, record: FrameRecord) -> None:
-        require(FRAME_LEVELS.get(kind, Level.BASE) <= machine.level, "V1", f"old member {machine.number} got {record}")
+        if FRAME_LEVELS.get(kind, Level.BASE) > machine.level:
+            require(False, "V1", f"old member {machine.number} got {record}")
         if isinstance(record, AppendRequest) and any(map(_raises_level, record.entries)):
             is_closed = machine.level == CURRENT and _format_of(machine) != CLUSTER_FORMAT
             require(is_closed, "V2", f"member {machine.number} got the new level, and an old version can open its log")

@@ -2,15 +2,20 @@
 
 After a reconnect to a member whose history does not reach back, events stand for what lasting watches missed: then it
 has to be told of every znode that it must look at again.
+
+No event of a znode reaches a client without a role for it (T1). While it has none, its watches there may be used up or
+dropped silently, so they promise nothing until they are set anew.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
+from collections.abc import Callable
 
 from tests.simulation.calls import Call, WatchKind, set_watches
 from tests.simulation.reference import Reference
+from tests.simulation.rules import NAME
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import EventType
 from znoded.tree.paths import parent_of
@@ -32,8 +37,12 @@ EVENTS_OF = {
 class WatchBook:
     """The watches of one client, with the zxid of the state in which each was set."""
 
-    def __init__(self, reference: Reference, name: str) -> None:
+    def __init__(self, reference: Reference, name: str, read_verdicts: Callable[[bytes, int, int], set[bool]]) -> None:
+        """`read_verdicts(path, first, last)`: whether the client may read the path, at each of these zxids."""
         self._reference = reference
+        self._read_verdicts = read_verdicts
+        #: When the client last asked for each watch; a reconnect does not count.
+        self._set_at: dict[tuple[WatchKind, bytes], int] = {}
         self._name = name
         self._armed: dict[tuple[WatchKind, bytes], int] = {}
         self._received: Counter[tuple[int, int, bytes]] = Counter()
@@ -67,6 +76,7 @@ class WatchBook:
 
     def arm(self, kind: WatchKind, path: bytes, zxid: int) -> None:
         """A watch was set in the state of this zxid."""
+        self._set_at[kind, path] = zxid
         self._armed[kind, path] = max(zxid, self._armed.get((kind, path), 0)) if kind not in LASTING else zxid
 
     def notified(self, zxid: int, event_type: int, path: bytes, last_reply: int) -> None:
@@ -74,9 +84,13 @@ class WatchBook:
         text = f"{self._name} is told of event {event_type} of {path.decode()} at zxid {zxid}"
         watches = self._interested(event_type, path)
         require(bool(watches), "X7", f"{text}, and does not watch for it")
+        verdicts = self._read_verdicts(path, zxid - 1 if zxid > 0 else self._rearmed_from or 0, self._reference.last)
+        require(True in verdicts, "T1", f"{text}, and has no role for it")
         if zxid > 0:
             steps = self._reference.steps
             events = [(each, where) for each, where, _ in steps[zxid].events] if zxid in steps else []
+            if self._rearmed_from is not None and zxid in steps:
+                events += self._reference.moved_roots(NAME, zxid)
             require((event_type, path) in events, "X7", f"{text}, and there was none")
             count = events.count((event_type, path))
             require(self._received[zxid, event_type, path] < count, "X7", f"{text} more than {count} times")
@@ -91,7 +105,8 @@ class WatchBook:
             require(since is not None, "X7", f"{text}, and sets no watches again")
             assert since is not None
             missed = self._reference.changes_between(path, since, self._reference.last)
-            if not missed:
+            was_hidden = any(self._was_hidden(path, self._set_at[watch], self._reference.last) for watch in watches)
+            if not missed and not was_hidden and not self._reference.has_loss_between(since, self._reference.last):
                 text = f"{text}, and nothing happened after {since}"
                 is_maybe_gone = event_type == DELETED and any(kind in LASTING for kind, _ in watches)
                 require(is_maybe_gone, "X7", text)
@@ -118,7 +133,15 @@ class WatchBook:
         nodes = self._reference.state(zxid).nodes
         for path, text in self._unfounded.items():
             require(oldest > after and path not in nodes, "X7", f"{text}, where the history begins at {oldest}")
-        for (kind, path), _armed in list(self._armed.items()):
+        sure = [
+            (kind, path) for kind, path in self._armed if not self._was_hidden(path, self._set_at[kind, path], zxid)
+        ]
+        if self._reference.has_loss_between(after, zxid):
+            for kind, path in sure:
+                has_fired = kind is WatchKind.EXIST or (kind in LASTING and path in self._made_up)
+                require(has_fired, "X7", f"writes were lost, and {self._name}'s watch of {path.decode()} does not fire")
+            after = zxid
+        for kind, path in sure:
             if kind is WatchKind.EXIST:
                 require(path not in nodes, "X7", f"{self._name} is not told that {path.decode()} exists")
                 self._armed[kind, path] = zxid
@@ -142,9 +165,14 @@ class WatchBook:
             for kind, where in self._interested(event_type, path):
                 if self._armed[kind, where] >= zxid or self._received[change] >= seen[change]:
                     continue
+                if self._was_hidden(path, zxid - 1, until) or self._was_hidden(where, self._set_at[kind, where], until):
+                    continue
                 is_told = kind in LASTING and not has_history and self._is_told_of(path, where, until)
                 text = f"{self._name} has a reply of {until} and its {kind.value} watch was not told of event"
                 require(is_told, "X7", f"{text} {event_type} of {path.decode()} at zxid {zxid}")
+
+    def _was_hidden(self, path: bytes, first: int, last: int) -> bool:
+        return False in self._read_verdicts(path, first, last)
 
     def _is_told_of(self, path: bytes, top: bytes, zxid: int) -> bool:
         """Whether an event stands for changes of a znode: one of it, or if it is gone, of what is left above it."""

@@ -18,7 +18,8 @@ from tests.zab_raft.core.history import require
 
 EPOCH_S = 1_700_000_000.0
 TRACE_LINES_SHOWN = 40
-EVENTS_LIMIT = 100_000
+#: Ends a run that loops. Five members and three proxies that renew their leases make about 4,000 events a second.
+EVENTS_LIMIT = 400_000
 LEAST_S = 1e-6
 
 
@@ -183,10 +184,14 @@ class Timer:
 class ProcessReactor:
     """What a process takes for its reactor."""
 
-    def __init__(self, process: Process, stopped: Callable[[], None]) -> None:
+    def __init__(self, process: Process, stopped: Callable[[], None], pool: object = None) -> None:
         """`stopped` is called when the process wants to end."""
         self._process = process
         self._stopped = stopped
+        self._pool = pool
+
+    def getThreadPool(self) -> object:
+        return self._pool
 
     def seconds(self) -> float:
         return self._process.monotonic_s()

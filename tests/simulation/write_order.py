@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from tests.simulation.calls import Call
 from tests.simulation.line import Line
-from tests.simulation.reference import Step
+from tests.simulation.reference import SessionState, Step
 from tests.zab_raft.core.history import require
+from znoded.jute.ops import Op
 from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES, TXN
 from znoded.tree.reconfig import original
+
+_OF_OPERATORS = (Op.RECONFIG, DECIDED_RECONFIG, Op.CLOSE_SESSION)
 
 
 class Sent:
@@ -28,6 +33,16 @@ class WriteOrder:
         self._last_ordinal: dict[int, int] = {}
         self._txns: set[tuple[int, int, int]] = set()
 
+    def history_lost(self, before: Mapping[int, SessionState], after: Mapping[int, SessionState]) -> None:
+        """Writes of the sessions that went back may take effect again, and their later attaches be made again."""
+        for (session_id, attach), sent in list(self._sent.items()):
+            kept = after.get(session_id)
+            if kept is not None and kept != before.get(session_id):
+                self._last_ordinal.pop(session_id, None)
+                sent.admitted = 0
+                if attach > kept.attach:
+                    del self._sent[session_id, attach]
+
     def attached(self, session_id: int, line: Line) -> None:
         hold = session_id, line.connection.attach
         require(hold not in self._sent, "X1", f"two connections have session {hold[0]:x} under attach {hold[1]}")
@@ -44,6 +59,8 @@ class WriteOrder:
             require((session_id, attach, sequence) not in self._txns, "X1", f"a second copy of a txn at {zxid}")
             self._txns.add((session_id, attach, sequence))
             return
+        if step.op in _OF_OPERATORS and all(each != session_id for each, _ in self._sent):
+            return  # in a member's own session
         sent = self._sent.get((session_id, attach), Sent())
         for place in range(sent.admitted, len(sent.calls)):
             ordinal, call = sent.calls[place]

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.config import Config, Limits
+from znoded.metrics.metric import Metric
 from znoded.status.ensemble import Ensemble, Peer
-from znoded.status.figures import Figure
 from znoded.status.stats import RequestStats
 from znoded.watches.table import Watches
 
@@ -88,7 +88,14 @@ class Server:
     owned: list[tuple[int, list[bytes]]] = field(default_factory=list)
     connection_stats_resets: int = 0
     members: Ensemble | None = None
-    measured: list[Figure] = field(default_factory=list)
+    measured: list[Metric] = field(default_factory=list)
+
+    @property
+    def clients(self) -> Server:
+        """It plays each of its own parts."""
+        return self
+
+    backend = state = clients
 
     def monotonic_ms(self) -> int:
         return 8_000
@@ -108,7 +115,7 @@ class Server:
     def is_secure(self, connection: Connection) -> bool:
         return connection.has_tls
 
-    def figures(self) -> Iterable[Figure]:
+    def metrics(self) -> Iterable[Metric]:
         return self.measured
 
     def ensemble(self) -> Ensemble | None:

@@ -31,8 +31,8 @@ def write(path: Path, *years: int) -> None:
 
 
 def years(expiry: CertificateExpiry) -> dict[str, int]:
-    figures: list[Any] = list(expiry.figures())
-    return {each.labels["use"]: datetime.fromtimestamp(each.value, UTC).year for each in figures}
+    metrics: list[Any] = list(expiry.metrics())
+    return {each.labels["use"]: datetime.fromtimestamp(each.value, UTC).year for each in metrics}
 
 
 def test_a_chain_ends_with_its_first_certificate_and_a_ca_file_with_its_last(tmp_path: Path) -> None:

@@ -14,8 +14,8 @@ from tests.status.fakes import ENSEMBLE, Connection, Live, Server
 from znoded.config.schema import WordsConfig
 from znoded.config.values import FOUR_LETTER_WORDS
 from znoded.jute.ops import Op
-from znoded.net.histogram import Histogram
-from znoded.status.figures import Counter, Durations, Gauge, Text
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import PARENT, counter, durations, gauge, info
 from znoded.status.four_letter_words import TELNET_CLOSE, Words
 from znoded.status.process import version_text
 from znoded.status.stats import RequestStats
@@ -121,7 +121,7 @@ def test_srvr(server: Server, words: Words) -> None:
     server.connected = [Connection(), Connection()]
     assert ask(words, b"srvr") == (
         f"Zookeeper version: {version_text()}\n"
-        "Latency min/avg/max: 0/16.63/18\nReceived: 59\nSent: 58\nConnections: 2\nOutstanding: 0\nZxid: 0x5\n"
+        "Latency min/avg/max: 0/16.63/19\nReceived: 59\nSent: 58\nConnections: 2\nOutstanding: 0\nZxid: 0x5\n"
         "Mode: standalone\nNode count: 8\n"
     )
 
@@ -149,18 +149,18 @@ def test_stat_is_srvr_with_the_clients_in_it(server: Server, words: Words) -> No
 
 def test_mntr_has_every_figure_without_labels(server: Server, words: Words) -> None:
     server.measured = [
-        Text("server_state", "leader"),
-        Gauge("avg_latency", 1 / 3, ""),
-        Counter("packets_sent", 7, ""),
-        Gauge("follower_lag_entries", 2, "", {"follower": "3"}),
-        Durations("commit_duration_seconds", Histogram(), ""),
+        info("server_state", "leader"),
+        gauge("avg_latency", 1 / 3, "", "", PARENT),
+        counter("packets_sent", 7, "", "", PARENT),
+        gauge("follower_lag_entries", 2, "", "", PARENT, follower="3"),
+        durations("commit_duration_seconds", Histogram(), "", PARENT),
     ]
     assert ask(words, b"mntr") == "zk_server_state\tleader\nzk_avg_latency\t0.3333\nzk_packets_sent\t7\n"
 
 
 def test_mntr_has_a_histogram_as_zookeeper_s_summary_in_ms(server: Server, words: Words) -> None:
     syncs = Histogram()
-    server.measured = [Durations("fsync_duration_seconds", syncs, "", zookeeper_name="fsynctime")]
+    server.measured = [durations("fsync_duration_seconds", syncs, "", PARENT, zookeeper_name="fsynctime")]
     assert set(ask(words, b"mntr").split()[1::2]) == {"0", "0.0"}
     syncs.observe(0.002, 3)
     syncs.observe(0.5)
@@ -183,7 +183,7 @@ def test_without_a_quorum_it_is_not_serving_unless_read_only_mode_is_on(
     server: Server, words: Words, word: bytes, mode: str, read_only_mode: bool, serves: bool
 ) -> None:
     server.config = replace(server.config, words=WordsConfig(read_only_mode=read_only_mode))
-    server.has_leader, server.mode, server.measured = False, mode, [Text("server_state", mode)]
+    server.has_leader, server.mode, server.measured = False, mode, [info("server_state", mode)]
     answer = ask(words, word)
     assert "read-only\n" in answer if serves else answer.endswith("is not currently serving requests\n")
     assert ask(words, b"ruok") == "imok"
@@ -270,7 +270,7 @@ def test_cons_tells_of_the_session_of_a_connection(server: Server, words: Words)
     server.connected = [busy_connection()]
     assert ask(words, b"cons") == (
         " /127.0.0.1:41812[1](queued=1,recved=4,sent=3,sid=0x10000194aab0001,lop=GETD,est=86405000,to=10000,lcxid=0x3"
-        ",lzxid=0x5f,lresp=7000,llat=1,minlat=0,avglat=2,maxlat=5)\n\n"
+        ",lzxid=0x5f,lresp=7000,llat=1,minlat=0,avglat=2,maxlat=6)\n\n"
     )
 
 

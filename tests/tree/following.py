@@ -46,6 +46,9 @@ class Following:
     def __getattr__(self, name):
         return lambda *arguments: self.heard.append((name, *arguments))
 
+    def rehearse(self, txn, change):
+        """Nothing in the tree depends on it."""
+
     @property
     def migration(self):
         return self.tree.migration

@@ -27,7 +27,7 @@ from tests.tree.world import (
 from znoded.jute.ops import Perm
 from znoded.jute.records import Acl
 from znoded.tree.acl import SUPER
-from znoded.tree.history.block import ACL_BYTES_MOST, NOBODY, ChangeKind
+from znoded.tree.history.block import ACL_BYTES_MOST, NOBODY, Block, ChangeKind
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MEMORY_BYTES
 from znoded.tree.history.segment import (
     ABSENT,
@@ -414,6 +414,12 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
         client.set(b"/a", b"x" * MIB)
     assert house.tree.history.oldest > 0
     assert house.tree.history.size_bytes <= MEMORY_BYTES
+
+
+def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:
+    paths = [b"/a", b"/a/b", b"/c/d", b"/c/e"]
+    block = Block([(1, 1, ChangeKind.CREATED, path, b"", b"node", None, bytes(32)) for path in paths])
+    assert [sorted(each) for each in block.touched()] == [paths, [], [b"/", b"/c"]]
 
 
 def test_a_directory_tells_a_range_of_paths_to_its_end() -> None:

@@ -277,3 +277,15 @@ def test_a_session_with_thousands_of_contenders_ends_soon(house: World, lock: by
     with no_more_work_than(steps=100_000_000):
         house.expire(holder)
     assert len(house.tree.kept) == (0 if is_ahead else 3000)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_what_is_kept_does_not_depend_on_the_order_of_a_sessions_ephemerals(house, client, lock, order):
+    """On the circle of sequence numbers, each of these three is ahead of the next."""
+    mine = [b"/lock/id-1000000000", b"/lock/id-3000000000"]
+    for path in mine:
+        client.create(path, flags=EPHEMERAL)
+    client.create(b"/lock/id-3500000000")
+    house.tree.sessions[client.id].ephemerals = mine[::order]
+    assert house.expire(client) == 0
+    assert not house.tree.kept

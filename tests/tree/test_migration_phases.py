@@ -14,7 +14,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.records import CreateRequest, ReconfigRequest
-from znoded.server.offline_tree import OfflineTree
+from znoded.member.offline_tree import OfflineTree
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import ATTACH, HEAD, encode_command
 from znoded.tree.migration import apply, commands
@@ -36,7 +36,7 @@ from znoded.tree.refusal import Refused
 from znoded.tree.sessions import password_if_not_over
 from znoded.tree.znode import data_of, mzxid_of
 from znoded.tree.zookeeper_password import zookeeper_password
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
 
 MOVED, EXPIRED = ErrorCode.SESSION_MOVED, ErrorCode.SESSION_EXPIRED
@@ -274,7 +274,7 @@ def test_a_diverged_cell_stays_so_until_the_operator_keeps_its_data(cell):
 def test_a_backup_from_before_the_cutover_never_repeats_the_zxids_after_it(cell):
     restored = OfflineTree(lambda: START_MS * 1000)
     restored.apply_batch(1, cell.log)
-    restored.begin_cell(1, Roster(), Origin.RESTORE)
+    restored.begin_cell(1, Membership(), Origin.RESTORE)
     tree = restored.tree
     assert (tree.zxid, Migration.decode(tree.migration.encode())) == (cell.tree.zxid, tree.migration)
     restored.apply_batch(2, [commands.cutover(START_MS, tree.migration.generation + turn, True) for turn in (0, 1)])

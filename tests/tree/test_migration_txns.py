@@ -20,6 +20,7 @@ from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.pieces import PIECE_BYTES, Item, in_pieces, node_item, removal_item, session_item
 from znoded.tree.migration.state import Phase
 from znoded.tree.options import TreeOptions
+from znoded.tree.receipts import receipts_command
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import data_of, parsed_stat, stat_of, version_of, with_version
 from znoded.tree.zookeeper_password import zookeeper_password
@@ -201,3 +202,23 @@ def test_pieces_are_small():
     items = [bytes(PIECE_BYTES // 2)] * 4
     assert list(map(len, in_pieces(items))) == [PIECE_BYTES] * 2
     assert list(map(len, in_pieces(items[1:]))) == [PIECE_BYTES, PIECE_BYTES // 2]
+
+
+def test_a_session_owns_the_ephemerals_that_came_before_it(cell):
+    cell.txn(create(b"/early", ephemeral=True), session=OLD + 1)
+    cell.txn(create(b"/orphan", ephemeral=True), session=OLD + 2)
+    cell.old_session(OLD + 1)
+    assert (cell.tree.sessions[OLD + 1].ephemerals, cell.tree.kept) == ({b"/early"}, {b"/orphan": OLD + 2})
+
+
+def test_no_session_has_the_id_that_stands_for_no_owner(cell):
+    cell.old_session(0)
+    assert list(cell.tree.sessions) == [OLD]
+
+
+def test_a_session_that_a_snapshot_removes_leaves_no_receipt(cell):
+    cell.apply(receipts_command(0, {OLD: cell.tree.zxid}))
+    assert list(cell.tree.receipts) == [OLD]
+    cell.begin_term()
+    cell.begin_link(session_item(Item.REMOVED_SESSION, OLD))
+    assert not cell.tree.receipts

@@ -366,6 +366,28 @@ def test_late_and_repeated_steps_change_nothing(house, root, target) -> None:
     assert (step(house, THAW), state(house)) == (0, (TenantState.ACTIVE, 6))  # forced
 
 
+@pytest.mark.parametrize("lead", [0, 1 << 55])
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_forced_abort_continues_above_every_token_of_the_target(house, root, lead: int, is_restored: bool) -> None:
+    assert step(house, FREEZE, move_id=MOVE, number=1, lead=lead) == 0
+    if is_restored:
+        _, house.tree.jumps = house.tree.jumps.after_loss(house.tree.zxid, 0)
+    else:
+        assert step(house, RELEASE) == 0
+    house.now_ms = 1_800_000_000_000
+    assert step(house, THAW) == 0
+    assert house.tree.zxid >= house.now_ms * 1000 + lead
+
+
+@pytest.mark.parametrize(("level", "last"), [(Level.SAFETY, None), (Level.TENANT_MOVES, RELEASE)])
+def test_an_abort_before_the_release_or_below_level_4_does_not_jump(house, root, level: int, last: int | None) -> None:
+    house.tree.level = level
+    freeze(house)
+    assert last is None or step(house, last) == 0
+    before = house.tree.zxid
+    assert (step(house, THAW), house.tree.zxid) == (0, before + 1)
+
+
 @pytest.mark.parametrize(
     ("path", "flags"), [(b"/t", 0), (QUOTA, 0), (b"/zookeeper/lock_delay", EPHEMERAL)], ids=["top", "quota", "parent"]
 )

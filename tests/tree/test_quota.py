@@ -8,7 +8,7 @@ from tests.tree.world import EPHEMERAL, SEQUENTIAL, Client, World, create, delet
 from znoded.jute.errors import ErrorCode
 from znoded.jute.stat import Stat
 from znoded.tree.options import TreeOptions
-from znoded.tree.quota import HardLimits, parse_limits
+from znoded.tree.quota import HardLimits, parse_limits, soft_limits
 
 EXCEEDED = ErrorCode.QUOTA_EXCEEDED
 Q = b"/zookeeper/quota"
@@ -244,3 +244,11 @@ def test_a_multi_is_judged_with_what_it_has_done_so_far(client: Client) -> None:
     put_quota(client, b"/q", hard(nodes=2))
     assert client.multi_errors(create(b"/q/a"), create(b"/q/b")) == [0, EXCEEDED]
     assert isinstance(client.multi(create(b"/q/a"), delete(b"/q/a"), create(b"/q/b")), list)
+
+
+@pytest.mark.parametrize(
+    ("text", "limits"), [(b"count=3,bytes=7=;countHardLimit=4", (3, 7)), (None, (-1, -1)), (b"count=3,x", (-1, -1))]
+)
+def test_soft_limits_are_read_from_the_limits_znode(house: World, client: Client, text, limits) -> None:
+    put_quota(client, b"/q", text)
+    assert (soft_limits(house.tree, b"/q"), soft_limits(house.tree, b"/other")) == (limits, (-1, -1))

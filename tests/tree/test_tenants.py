@@ -54,12 +54,12 @@ def onboard(house: World, **fields: Any) -> Client:
 def usage(tree: Tree) -> dict[bytes, tuple[int, int]]:
     """The usage as it was kept, which must be what counting from scratch gives."""
     kept, counted = (
-        {name: (tenant.znodes, tenant.data_bytes) for name, tenant in tenants.by_name.items()}
+        {name: (tenant.znodes, tenant.data_bytes, tenant.overhead_bytes) for name, tenant in tenants.by_name.items()}
         for tenants in (tree.tenants, Tenants(tree, tree.tenants.since_zxid))
     )
     assert kept == counted
     assert tree.keyspace_bytes == keyspace.measure(tree)
-    return kept
+    return {name: totals[:2] for name, totals in kept.items()}
 
 
 def test_what_clients_wrote_before_level_2_is_no_policy(house: World, client: Client) -> None:

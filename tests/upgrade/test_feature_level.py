@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.server_process import ServerProcess, free_port
-from tests.upgrade.test_from_previous_release import connected, wait_until
+from tests.support.waiting import wait_until
+from tests.upgrade.test_from_previous_release import connected
 from znoded.feature_level import CURRENT
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES

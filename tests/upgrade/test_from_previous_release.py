@@ -8,7 +8,7 @@ import shutil
 import threading
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -21,8 +21,10 @@ from kazoo.security import make_digest_acl
 
 from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import Release
+from znoded.zab_raft.storage.directory import read_meta
 
 pytestmark = pytest.mark.slow
 
@@ -45,13 +47,6 @@ def connected(hosts: str) -> Iterator[KazooClient]:
     finally:
         client.stop()
         client.close()
-
-
-def wait_until(condition: Callable[[], Any]) -> None:
-    deadline_s = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline_s, "the condition never held"
-        time.sleep(0.02)
 
 
 def post(port: int, path: str, body: object = None) -> Any:
@@ -233,8 +228,8 @@ class Writer(threading.Thread):
 
 @pytest.mark.parametrize(
     ("release", "leader_first"),
-    [("0.1", False), ("0.1", True), ("0.2", True)],
-    ids=["0.1 leader last", "0.1 leader first", "0.2 leader first"],
+    [("0.1", False), ("0.1", True), ("0.2", True), ("0.3", False)],
+    ids=["0.1 leader last", "0.1 leader first", "0.2 leader first", "0.3 leader last"],
     indirect=["release"],
 )
 def test_rolling_upgrade_under_writes(
@@ -272,3 +267,13 @@ def test_rolling_upgrade_under_writes(
             assert "Traceback" not in member.log_path.read_text()
         stored.check(old_cluster.addresses, api_port)
         check_session_goes_on(client, stored)
+    check_incarnations_are_recorded(old_cluster)
+
+
+def check_incarnations_are_recorded(cluster: CellProcesses) -> None:
+    def recorded(member: ServerProcess) -> list[str]:
+        with urllib.request.urlopen(f"http://127.0.0.1:{member.admin_port}/members", timeout=PATIENCE_S) as response:
+            return [each["incarnation"] for each in json.load(response)["members"]]
+
+    actual = [read_meta(str(member.data_dir)).incarnation for member in cluster]
+    wait_until(lambda: all(recorded(member) == actual for member in cluster))

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.cell_processes import CellProcesses
-from tests.upgrade.test_from_previous_release import connected, wait_until
+from tests.support.waiting import wait_until
+from tests.upgrade.test_from_previous_release import connected
 from znoded.command import main
 
 pytestmark = pytest.mark.slow

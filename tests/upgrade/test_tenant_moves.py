@@ -8,9 +8,9 @@ from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded
 from tests.moves.test_processes import AUTH, TOML, sides
 from tests.server_process import ServerProcess
+from tests.support.waiting import wait_until
 from tests.upgrade.conftest import python_of
 from tests.upgrade.test_feature_level import have_one_digest, metric, restart
-from tests.upgrade.test_from_previous_release import wait_until
 from znoded.feature_level import CURRENT
 
 pytestmark = pytest.mark.slow

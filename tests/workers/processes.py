@@ -9,17 +9,10 @@ from urllib.request import urlopen
 
 from kazoo.client import KazooClient
 
-from znoded.workers.messages import HEARTBEAT_S
+from tests.support.waiting import wait_until
+from znoded.proxy.workers.messages import HEARTBEAT_S
 
 DEADLINE_S = 45
-
-
-def wait_until(condition):
-    deadline_s = time.monotonic() + DEADLINE_S
-    while not (result := condition()):
-        assert time.monotonic() < deadline_s, "the condition never held"
-        time.sleep(0.05)
-    return result
 
 
 def connect(address):

@@ -16,12 +16,14 @@ from urllib.request import urlopen
 
 import pytest
 from kazoo.exceptions import AuthFailedError
+from kazoo.security import make_acl
 
 from tests.cell_processes import CellProcesses
 from tests.cells.tier import Tier
 from tests.pki import Pki
 from tests.proxy_process import ProxyProcess
 from tests.server_process import ROOT, TWISTD, ServerProcess, free_port
+from tests.support.waiting import wait_until
 from tests.workers.processes import (
     DEADLINE_S,
     answer_of,
@@ -31,7 +33,6 @@ from tests.workers.processes import (
     receive,
     wait_for_spread,
     wait_for_workers,
-    wait_until,
     word,
 )
 from znoded.jute.ops import Op
@@ -193,6 +194,19 @@ def test_every_process_follows_a_change_of_the_sasl_users(server):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs 127.0.0.2")
+def test_every_process_takes_the_operator_token(server):
+    token = (server.data_dir / "operator-token").read_text().strip()
+    with clients(server.address, 3) as made:
+        assert wait_for_spread(server.admin_port, 3) == [1, 1, 1]
+        made[0].create("/by-token", b"v", [make_acl("sasl", "nobody", all=True)])
+        for client in made:
+            client.add_auth("operator", token)
+            assert client.get("/by-token")[0] == b"v"
+        for client in made:
+            with pytest.raises(AuthFailedError):
+                client.add_auth("operator", "0" * len(token))
+
+
 def test_every_process_reads_the_proxy_header(server):
     with ExitStack() as stack:
         for number in range(9):

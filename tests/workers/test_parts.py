@@ -11,9 +11,10 @@ from twisted.internet.task import Clock
 from tests.server_process import ROOT
 from znoded import proxy_service, service
 from znoded.config import parse
+from znoded.daemon.common_features import Workers
+from znoded.daemon.member import assemble_member
 from znoded.net.mailbox import Mailbox
-from znoded.server.member import Member
-from znoded.workers import pool
+from znoded.proxy.workers import pool
 
 
 @pytest.mark.parametrize("plugin", [service, proxy_service], ids=["member", "proxy"])
@@ -32,9 +33,16 @@ def test_the_option_works_with_a_zoo_cfg_whose_configuration_can_be_sent_to_a_wo
 
 
 def test_a_server_without_workers_keeps_no_backlog_and_has_no_pool(tmp_path):
-    member_service = service.MemberService(parse({"data_dir": str(tmp_path)}), Clock())
-    assert member_service._pool is None
-    assert not member_service._member.feed.is_enabled
+    config, clock = parse({"data_dir": str(tmp_path)}), Clock()
+    workers = Workers(config, clock)
+    assert workers._pool is None
+    assert not assemble_member(config, clock, hosting=workers.hosting()).feed.is_enabled
+
+
+def pool_of(config, clock):
+    workers = Workers(config, clock)
+    assemble_member(config, clock, hosting=workers.hosting())
+    return workers._pool
 
 
 def test_a_sender_takes_back_the_sockets_that_were_not_received():
@@ -61,7 +69,7 @@ def test_restarts_back_off_and_end_with_the_pool(tmp_path, monkeypatch):
 
     monkeypatch.setattr(pool, "Child", fail)
     config = parse({"data_dir": str(tmp_path), "client": {"workers": 1}})
-    workers = pool.Pool(clock, config, [Member(config, clock)])
+    workers = pool_of(config, clock)
     assert workers.start().called
     clock.pump([0.05] * 2400)
     delays_s = [later - earlier for earlier, later in pairwise(attempts_s)]
@@ -73,6 +81,6 @@ def test_restarts_back_off_and_end_with_the_pool(tmp_path, monkeypatch):
 def test_the_metrics_of_workers_are_documented(tmp_path):
     config = parse({"data_dir": str(tmp_path), "client": {"workers": 1}})
     page = (ROOT / "docs/metrics.md").read_text()
-    figures = list(pool.Pool(Clock(), config, [Member(config, Clock())])._figures(0))
-    assert figures
-    assert [figure.name for figure in figures if f"`znoded_{figure.name}" not in page] == []
+    metrics = list(pool_of(config, Clock())._metrics(0))
+    assert metrics
+    assert [metric.name for metric in metrics if f"`znoded_{metric.name}" not in page] == []

@@ -11,6 +11,7 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.waiting import wait_until
 from tests.workers.processes import (
     DEADLINE_S,
     answer_of,
@@ -20,7 +21,6 @@ from tests.workers.processes import (
     metrics,
     wait_for_spread,
     wait_for_workers,
-    wait_until,
     word,
     worker_pids,
 )
@@ -37,8 +37,8 @@ def twistd(tmp_path, options, znoded_options, **more):
     return subprocess.Popen(command, cwd=tmp_path, env=environment, start_new_session=True), port, admin_port
 
 
-def test_a_worker_that_dies_or_hangs_is_replaced_and_its_sessions_go_on(znoded_server):
-    server = znoded_server("[client]\nworkers = 2\n")
+def test_a_worker_that_dies_or_hangs_is_replaced_and_its_sessions_go_on(start_server):
+    server = start_server("[client]\nworkers = 2\n")
     first = worker_pids(server.log_path)
     with clients(server.address, 9) as kazoos:
         assert all(wait_for_spread(server.admin_port, 9))

@@ -5,10 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.feature_level import Level
+from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
 NEW_TERM = b"new term"
+
+
+def application_of(machine):
+    """For a replica whose calls all go to this one object."""
+    return lambda: Application(machine, machine, machine, machine)
 
 
 class StandaloneMachine:
@@ -84,7 +90,9 @@ class Journal(StandaloneMachine):
     def zxid(self) -> int:
         return self._last_index
 
-    def found(self, roster: object) -> None:
+    history = b"one long history"
+
+    def bootstrap(self, roster: object) -> None:
         """It knows no members."""
 
     def begin_cell(self, index: int, roster: object, origin: object) -> None:

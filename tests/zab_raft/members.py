@@ -6,12 +6,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.zab_raft.journal import Journal
+from tests.zab_raft.journal import Journal, application_of
 from tests.zab_raft.pump import PumpReactor
 from znoded.config import parse
-from znoded.server.replication import make_peers
+from znoded.member.replication import make_peers
 from znoded.zab_raft.core.messages import EntryKind
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.options import CellOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
@@ -25,8 +25,9 @@ def standalone_replica(
     reactor: PumpReactor, storage: StorageOptions, machine: Any, on_fatal: Any, files: Files | None = None
 ) -> Replica:
     """The replica of a member without peers, not started."""
-    options = CellOptions(storage, Roster(), founding_table(Roster()))
-    return Replica(reactor, options, machine, on_fatal, partial(make_peers, parse({}), reactor, machine), files)
+    options = CellOptions(storage, Membership(), founding_table(Membership()))
+    application = application_of(machine)
+    return Replica(reactor, options, application, on_fatal, partial(make_peers, parse({}), reactor, application), files)
 
 
 def commands_in_log(log_path: Path, checkpoint_index: int = 0, checkpoint_term: int = 0) -> list[bytes]:

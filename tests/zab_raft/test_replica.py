@@ -374,7 +374,7 @@ def test_backup_into_a_directory_that_exists_fails(tmp_path: Path) -> None:
 def test_backup_of_a_member_that_must_not_go_on_fails(tmp_path: Path) -> None:
     member = JournalMember(tmp_path / "data").start()
     member.write(b"a")
-    member.replica._fail(OSError("the disk is gone"))
+    member.replica._life.fail(OSError("the disk is gone"))
     with pytest.raises(CheckpointFailed):
         member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
 

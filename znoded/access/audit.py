@@ -14,6 +14,7 @@ from twisted.logger import Logger
 
 from znoded.config.schema import AuditConfig
 from znoded.jute.multi import MultiReply, MultiRequest
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import CreateFlags, EventType, Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
@@ -25,9 +26,17 @@ from znoded.tree.txn_records import NONE_FAILED, Kind, TxnReply, TxnRequest
 
 ROTATE_BYTES = 100 << 20
 FILE_MODE = 0o640
+#: A longer field is cut, and says how long it was.
+MAX_FIELD_BYTES = 64 << 10
+#: One request gets a line for each operation up to the first size. Up to the second, which holds the paths of any multi
+#: within the default frame size, further znodes share lines. The rest is only counted.
+FULL_LINES_BYTES = 512 << 10
+MAX_REQUEST_BYTES = 2 << 20
+#: Allowed for the time and the level in front of a line.
+_HEAD_BYTES = 64
 EPHEMERAL_DELETION = "ephemeralZNodeDeletionOnSessionCloseOrExpire"
 
-_CREATES = (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL)
+_CREATES = ops_with(Trait.CREATE)
 _OPERATIONS: dict[int, str] = {Op.DELETE: "delete", Op.SET_DATA: "setData", Op.SET_ACL: "setAcl"}
 _OPERATIONS |= dict.fromkeys(_CREATES, "create")
 _RECORDS: dict[int, Any] = {Op.DELETE: DeleteRequest, Op.SET_DATA: SetDataRequest, Op.SET_ACL: SetAclRequest}
@@ -106,21 +115,10 @@ class AuditLog:
             entries = list(_entries(op, record, error, Reader(reply), changes))
         except JuteError:
             entries = [Entry(_OPERATIONS.get(op, "multiOperation"), False)]
-        for entry in entries:
-            self._add(
-                session=_hex(session_id),
-                user=user or None,
-                ip=address,
-                operation=entry.operation,
-                znode=entry.znode,
-                znode_type=entry.znode_type,
-                acl=entry.acl,
-                result="success" if entry.succeeded else "failure",
-            )
+        self._lines += _request_lines(_fields(session=_hex(session_id), user=user or None, ip=address), entries)
 
     def _add(self, **fields: str | bytes | None) -> None:
-        line = "\t".join(f"{name}={_escaped(value)}" for name, value in fields.items() if value is not None)
-        self._lines.append((line, fields["result"] == "failure"))
+        self._lines.append((_fields(**fields), fields["result"] == "failure"))
 
     def flush(self) -> None:
         """Write what was collected. The head of a line in the file is that of ZooKeeper's logback.xml."""
@@ -132,6 +130,34 @@ class AuditLog:
             now = datetime.now().isoformat(" ", "milliseconds").replace(".", ",")
             heads = [f"{now} {level} audit.Slf4jAuditLogger: " for level in ("INFO", "ERROR")]
             self._file.write("".join(f"{heads[has_failed]}{line}\n" for line, has_failed in lines))
+
+
+def _request_lines(who: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
+    """Each line, and whether it is of a failure. Filling a request does not hide a write at its end."""
+    size_bytes = 0
+    shared: dict[tuple[str, bool], list[str]] = {}
+    for number, (operation, succeeded, znode, znode_type, acl) in enumerate(entries):
+        if size_bytes < FULL_LINES_BYTES:
+            text = _line(who, operation, _fields(znode=znode, znode_type=znode_type, acl=acl), succeeded)
+            size_bytes += _HEAD_BYTES + len(text.encode())
+            yield text, not succeeded
+        elif size_bytes < MAX_REQUEST_BYTES:
+            shared.setdefault((operation, succeeded), []).append(text := _fields(znode=znode))
+            size_bytes += 1 + len(text.encode())
+        else:
+            shared.setdefault(("multiOperation", succeeded), []).append(f"omitted={len(entries) - number}")
+            break
+    for (operation, succeeded), fields in shared.items():
+        yield _line(who, operation, "\t".join(fields), succeeded), not succeeded
+
+
+def _line(who: str, operation: str, details: str, succeeded: bool) -> str:
+    result = "result=success" if succeeded else "result=failure"
+    return "\t".join(filter(None, (who, f"operation={operation}", details, result)))
+
+
+def _fields(**fields: str | bytes | None) -> str:
+    return "\t".join(f"{name}={_escaped(value)}" for name, value in fields.items() if value is not None)
 
 
 def _entries(op: int, record: Reader, error: int, reply: Reader, changes: Changes) -> Iterator[Entry]:
@@ -194,5 +220,7 @@ def _hex(session_id: int) -> str:
 
 def _escaped(value: str | bytes) -> str:
     """Clients choose names and paths, and must not be able to write a field or a line of their own."""
-    text = value if isinstance(value, str) else value.decode(errors="backslashreplace")
+    text = value if isinstance(value, str) else value[:MAX_FIELD_BYTES].decode(errors="backslashreplace")
+    if len(value) > MAX_FIELD_BYTES:
+        text += f"...({len(value)} bytes)"
     return _UNPRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)

@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from znoded.access.kerberos import GssapiServer
 from znoded.access.logins import with_superuser
+from znoded.access.operator import is_operator_token
 from znoded.access.sasl import DigestMd5Server, SaslFailure
 from znoded.config import AuthConfig
 from znoded.jute.records import AuthRequest
@@ -40,10 +41,13 @@ def initial_identities(host: str, config: AuthConfig) -> tuple[Identity, ...]:
     return (address, SUPER) if config.skip_acl else (address,)
 
 
-def authenticate(request: AuthRequest, host: str, config: AuthConfig) -> tuple[Identity, ...]:
+def authenticate(
+    request: AuthRequest, host: str, config: AuthConfig, data_dir: str | None = None
+) -> tuple[Identity, ...]:
     """The identities that an auth request gives. Raises AuthFailed.
 
-    Beside ZooKeeper's schemes there is `reads`, which gives no identity: see `reads_serializable`.
+    Beside ZooKeeper's schemes there is `reads`, which gives no identity: see `reads_serializable`; and
+    `operator`, which makes the superuser of whoever has the operator token of `data_dir`.
     """
     if request.scheme == b"digest":
         if request.auth is None:
@@ -51,6 +55,10 @@ def authenticate(request: AuthRequest, host: str, config: AuthConfig) -> tuple[I
         identity = digest_id(request.auth)
         is_super = config.super_digest is not None and hmac.compare_digest(identity, config.super_digest.encode())
         return ((b"digest", identity), SUPER) if is_super else ((b"digest", identity),)
+    if request.scheme == b"operator":
+        if not is_operator_token(data_dir, request.auth or b""):
+            raise AuthFailed("this is not the operator token of this server")
+        return (SUPER,)
     if request.scheme == b"ip":
         return ((b"ip", host.encode()),)
     if request.scheme == ENSEMBLE:
@@ -59,7 +67,7 @@ def authenticate(request: AuthRequest, host: str, config: AuthConfig) -> tuple[I
         if request.auth not in READ_MODES:
             raise AuthFailed("reads must be linearizable or serializable")
         return ()
-    raise AuthFailed("its scheme must be digest, ip, ensemble or reads")
+    raise AuthFailed("its scheme must be digest, ip, ensemble, reads or operator")
 
 
 def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success", "skip", "fail"]:

@@ -71,7 +71,7 @@ class GssapiServer:
 def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes, bytes]:
     """The name of the client that sent `Negotiate CREDENTIALS`, and our token for it. Raises KerberosFailure.
 
-    The ticket may be for any principal of the keytab. The library's replay cache refuses a token that comes again.
+    The ticket must be for an HTTP principal of the keytab. The library's replay cache refuses a token that comes again.
     """
     try:
         token = base64.b64decode(credentials, validate=True)
@@ -82,6 +82,9 @@ def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes,
         answer = _accept(context, token)
         if not context.complete:
             raise KerberosFailure("the Negotiate credentials hold no Kerberos ticket")
+        service = str(context.target_name)
+        if not service.upper().startswith("HTTP/"):  # Active Directory ignores the case
+            raise KerberosFailure(f"the Kerberos ticket is for {printable(service)}, not for HTTP/HOST")
         return _client_name(gssapi, context, config), base64.b64encode(answer)
 
 

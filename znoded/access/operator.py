@@ -1,4 +1,4 @@
-"""Who may export the data or change the cluster over HTTP: the superuser, or whoever can read the operator token.
+"""Who may export the data or change the cluster: the superuser, or whoever can read the operator token.
 
 The token is a file in the data directory that only its owner reads. It is read for each request, so that replacing the
 file revokes the old token at once. A proxy has no data directory and so no token.
@@ -13,7 +13,6 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
 
 from twisted.logger import Logger
 
@@ -21,7 +20,9 @@ from znoded.access.kerberos import KerberosFailure, accept_negotiate
 from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig
-from znoded.net.rate_limited_log import Complaints
+from znoded.input_files import secret_text
+from znoded.net.http import LimitedRequest
+from znoded.net.rate_limited_log import ClientLog
 from znoded.tree.acl import SUPER, Identity, digest_id
 
 TOKEN_FILE = "operator-token"
@@ -37,9 +38,17 @@ log = Logger()
 def read_token(data_dir: str) -> bytes:
     """The operator token of a data directory; empty if its file holds none. Raises OSError."""
     with open(os.path.join(data_dir, TOKEN_FILE), "rb") as file:
-        token = file.read(TOKEN_CHARACTERS_MOST).strip()
+        token = secret_text(file.read(TOKEN_CHARACTERS_MOST)).strip()
     is_printable = all(ord("!") <= byte <= ord("~") for byte in token)
     return token if is_printable and len(token) >= TOKEN_CHARACTERS_LEAST else b""
+
+
+def is_operator_token(data_dir: str | None, given: bytes) -> bool:
+    """Whether `given` is the token of a data directory. A proxy has neither."""
+    try:
+        return data_dir is not None and bool(given) and hmac.compare_digest(read_token(data_dir), given)
+    except OSError:
+        return False
 
 
 def password_credentials(authorization: bytes) -> bytes:
@@ -59,17 +68,16 @@ class OperatorAccess:
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
-        self._complaints = Complaints(lambda: int(time.monotonic() * 1000))
+        self._complaints = ClientLog(lambda: int(time.monotonic() * 1000))
 
     @property
     def auth(self) -> AuthConfig:
         """The settings in force."""
         return self._auth() if callable(self._auth) else self._auth
 
-    def log_refusal(self, request: Any, why: str) -> None:
+    def log_refusal(self, request: LimitedRequest, why: str) -> None:
         """Log that the credentials of a request were refused, at a limited rate."""
-        peer = request.getClientAddress()
-        self._complaints.add(getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0), f"admin login: {why}")
+        self._complaints.add(*request.peer, f"admin login: {why}")
 
     def create_token(self) -> None:
         """Make the token file unless there is one. A failure, as on a full disk, is only logged."""
@@ -96,25 +104,27 @@ class OperatorAccess:
         scheme, _, value = authorization.strip().partition(b" ")
         user, _, password = password_credentials(authorization).partition(b":")
         given = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
-        return bool(given) and hmac.compare_digest(self._token(), given)
+        return is_operator_token(self._data_dir, given)
 
-    def certificate_identities(self, request: Any) -> tuple[Identity, ...]:
+    def certificate_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
         """What the client's certificate proves."""
-        return certificate_identities(getattr(request, "transport", None), self.auth)
+        return certificate_identities(request.transport, self.auth)
 
-    def ticket_identities(self, request: Any) -> tuple[Identity, ...]:
+    def ticket_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
         """What `Authorization: Negotiate` proves; nothing without that or without Kerberos. Raises KerberosFailure."""
         scheme, _, value = (request.getHeader(b"authorization") or b"").strip().partition(b" ")
         if scheme.lower() != b"negotiate" or self.auth.kerberos is None:
             return ()
-        if not hasattr(request, "kerberos_name"):  # kept, because a token is accepted only once
+        if request.kerberos_name is None:
             request.kerberos_name, answer = accept_negotiate(value.strip(), self.auth.kerberos)
             if answer:
                 request.setHeader(b"www-authenticate", b"Negotiate " + answer)
         return with_superuser((b"sasl", request.kerberos_name), self.auth)
 
-    def proves_superuser(self, request: Any) -> bool:
-        """Whether a request comes with the certificate or the Kerberos ticket of a superuser."""
+    def is_operator(self, request: LimitedRequest) -> bool:
+        """Whether a request has the token, or a superuser's password, certificate or Kerberos ticket."""
+        if self.allows(request.getHeader(b"authorization") or b""):
+            return True
         with suppress(KerberosFailure):
             return SUPER in self.certificate_identities(request) or SUPER in self.ticket_identities(request)
         return False

@@ -7,10 +7,13 @@ from typing import Any
 from znoded.access.logins import with_superuser
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
+from znoded.net.distinguished_name import subject_of
 from znoded.net.key_stores import Password
+from znoded.net.printed_names import is_printed_as
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
 from znoded.net.tls_transport import TlsFactory
-from znoded.tree.acl import Identity
+from znoded.tree.acl import SUPER, Identity
 
 
 def settings_of(table: TlsTable) -> TlsSettings:
@@ -31,7 +34,7 @@ def settings_of(table: TlsTable) -> TlsSettings:
     )
 
 
-def secured(table: TlsTable | None, factory: Any, reactor: Any) -> Any:
+def secured(table: TlsTable | None, factory: Any, reactor: Reactor) -> Any:
     """The factory of an HTTP listener, behind the TLS of its table if it has one. Raises TlsFilesError."""
     if table is None:
         return factory
@@ -43,4 +46,9 @@ def certificate_identities(transport: Any, config: AuthConfig) -> tuple[Identity
     certificate = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
     if certificate is None:
         return ()
-    return with_superuser((b"x509", subject_rfc2253(certificate.to_cryptography())), config)
+    own = certificate.to_cryptography()
+    identity = (b"x509", subject_rfc2253(own))
+    names = [name.removeprefix("x509:") for name in config.superusers if name.startswith("x509:")]
+    if any(is_printed_as(subject_of(own.tbs_certificate_bytes), name) for name in names):
+        return identity, SUPER
+    return with_superuser(identity, config)

@@ -7,17 +7,30 @@ tunnel or a reverse proxy, and every viewer would get the rights of the address 
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from znoded.access import auth, logins
 from znoded.access.kerberos import KerberosFailure
 from znoded.access.operator import OperatorAccess
-from znoded.config import AuthConfig
+from znoded.access.tls import settings_of
+from znoded.config import AuthConfig, Config
+from znoded.config.schema import ClientConfig
+from znoded.config.values import place_of
 from znoded.jute.records import AuthRequest
-from znoded.tree.acl import SUPER, Acls, Identities
+from znoded.net.hosts import LOCALHOST, is_loopback
+from znoded.net.http import LimitedRequest
+from znoded.net.tls import ReloadingContext, TlsFilesError
+from znoded.tree.acl import SUPER, Identities
 from znoded.tree.paths import parent_of
 from znoded.tree.tree import Tree
+
+NEEDS_CERTIFICATE = (
+    "the client ports need a certificate, so this route does too: give one that they accept (--admin-cert FILE, "
+    "with client_ca in [admin.tls]), or an operator's credentials"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,41 +39,75 @@ class Viewer:
 
     identities: Identities
 
-    @classmethod
-    def of(cls, request: Any, config: AuthConfig, operators: OperatorAccess) -> Viewer:
+    def may_read(self, tree: Tree, path: bytes) -> bool:
+        """Whether the value, the Stat and the children's names of a znode may be shown."""
+        return tree.may_read(path, tree.acls.get(path), self.identities)
+
+    def may_find(self, tree: Tree, path: bytes) -> bool:
+        """Whether a path that was not asked for may be named: only if listing from the root would reach it."""
+        while path != b"/":
+            path = parent_of(path)
+            if not self.may_read(tree, path):
+                return False
+        return True
+
+
+class Viewers:
+    """Admits whom the client ports would serve, and operators. `config()` is the configuration in force."""
+
+    def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
+        self._config = config
+        self._operators = operators
+
+    def of(self, request: LimitedRequest) -> Viewer:
         """No header is anonymous, an operator is the superuser, and Basic is a digest or SASL user.
 
         Raises AuthFailed.
         """
-        authorization = request.getHeader(b"authorization")
+        if self._operators.is_operator(request):
+            return Viewer((SUPER,))
+        config = self._config()
         try:
-            return cls._of(request, authorization, config, operators)
+            identities = self._by_header(request, config.auth) + self._by_certificate(request)
+            if needs_certificate(config.client, request.getHost()) and b"x509" not in dict(identities):
+                raise auth.AuthFailed(NEEDS_CERTIFICATE)
+            if "ip" not in config.auth.require and not logins.has_required(identities, config.auth):
+                raise auth.AuthFailed(logins.what_is_required(config.auth))
         except auth.AuthFailed as failed:
-            if authorization is not None:
-                operators.log_refusal(request, str(failed))
+            if request.getHeader(b"authorization") is not None:
+                self._operators.log_refusal(request, str(failed))
             raise
+        return Viewer((SUPER,) if config.auth.skip_acl else identities)
 
-    @classmethod
-    def _of(cls, request: Any, authorization: bytes | None, config: AuthConfig, operators: OperatorAccess) -> Viewer:
-        if authorization is not None and operators.allows(authorization):
-            return cls((SUPER,))
+    def _by_certificate(self, request: LimitedRequest) -> Identities:
+        """The admin listener may trust other CAs than the client ports do, or have no revocation list."""
+        identities = self._operators.certificate_identities(request)
+        if not identities or not self._config().knows_x509:
+            return identities
+        transport: Any = request.transport
         try:
-            identities = operators.ticket_identities(request)
+            return identities if any(port.would_accept(transport.getHandle()) for port in self._client_tls) else ()
+        except TlsFilesError as error:
+            raise auth.AuthFailed("the TLS files of the client ports cannot be read") from error
+
+    @cached_property
+    def _client_tls(self) -> list[ReloadingContext]:
+        config = self._config()
+        return [ReloadingContext(settings_of(table)) for table in (config.client.tls, config.api.tls) if table]
+
+    def _by_header(self, request: LimitedRequest, config: AuthConfig) -> Identities:
+        try:
+            identities = self._operators.ticket_identities(request)
         except KerberosFailure as failure:
             raise auth.AuthFailed(str(failure)) from None
-        if authorization is not None and not identities:
-            identities = cls._proven(authorization, config, operators.has_token)
-        identities += operators.certificate_identities(request)
-        if not logins.has_required(identities, config):
-            raise auth.AuthFailed(logins.what_is_required(config))
-        return cls((SUPER,) if config.skip_acl else identities)
-
-    @staticmethod
-    def _proven(authorization: bytes, config: AuthConfig, has_token: bool) -> Identities:
+        authorization = request.getHeader(b"authorization")
+        if authorization is None or identities:
+            return identities
         scheme, _, value = authorization.strip().partition(b" ")
         if scheme.lower() == b"bearer":
             no_token = "a proxy has no operator token; sign in as the superuser"
-            raise auth.AuthFailed("this is not the operator token of this member" if has_token else no_token)
+            wrong_token = "this is not the operator token of this member"
+            raise auth.AuthFailed(wrong_token if self._operators.has_token else no_token)
         if scheme.lower() == b"basic":
             try:
                 value = base64.b64decode(value.strip(), validate=True)
@@ -71,18 +118,17 @@ class Viewer:
         identities = auth.authenticate(AuthRequest(0, b"digest", value), "", config)
         return (*identities, *logins.sasl_identities(value, config))
 
-    def may_read(self, tree: Tree, path: bytes) -> bool:
-        """Whether the value, the Stat and the children's names of a znode may be shown."""
-        return self.may_read_version(tree, path, tree.acls.get(path))
 
-    def may_read_version(self, tree: Tree, path: bytes, acl: Acls | None) -> bool:
-        """The same for a version of the znode that had this ACL. Every check of reading ends here."""
-        return tree.may_read(path, acl, self.identities)
+def needs_certificate(client: ClientConfig, local_address: object) -> bool:
+    """Whether a caller who came in at `local_address` could reach a client port only with a certificate."""
+    if client.tls is None or not client.tls.listen or client.tls.asks_for != "need":
+        return False
+    host = getattr(local_address, "host", None)
+    if host is None:  # a Unix socket
+        return not client.listen
+    interfaces = [place.interface for place in map(place_of, client.listen) if place is not None]
+    return all(_is_local(interface) and not is_loopback(host) for interface in interfaces)
 
-    def may_find(self, tree: Tree, path: bytes) -> bool:
-        """Whether a path that was not asked for may be named: only if listing from the root would reach it."""
-        while path != b"/":
-            path = parent_of(path)
-            if not self.may_read(tree, path):
-                return False
-        return True
+
+def _is_local(interface: str) -> bool:
+    return interface == LOCALHOST or is_loopback(interface)

@@ -3,91 +3,123 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from prometheus_client.registry import Collector
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
-from twisted.web.resource import Resource
 
-from znoded.admin.connections import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
-from znoded.admin.login import Login
+from znoded.access.operator import OperatorAccess
 from znoded.admin.metrics import Metrics
-from znoded.admin.site import AdminSite, Pages
+from znoded.config.schema import AdminConfig
 from znoded.config.tls_tables import TlsTable
+from znoded.http.gate import Access, Gate
+from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS, OperatorSite
+from znoded.http.route import Route, RunsOn
+from znoded.http.router import Router
+from znoded.metrics.metric import Metric, MetricSource
 from znoded.net.listen import Listener
+from znoded.net.reactor_types import Reactor
 from znoded.status.certificates import CertificateExpiry
-from znoded.status.figures import Figure, FigureSource
-from znoded.status.prometheus import FigureCollector, ZooKeeperCollector, member_figures
-from znoded.status.server_view import ServerView
+from znoded.status.prometheus import MetricCollector, ZooKeeperCollector, server_metrics
+from znoded.status.server_status import ServerStatus
 from znoded.status.stalls import StallMonitor
 
 log = Logger()
 
-
-def server_sources(server: ServerView) -> tuple[FigureSource, ...]:
-    """The figures of one member or proxy, without those of its process."""
-    return partial(member_figures, server), CertificateExpiry(server.config).figures
+METRICS_PORT_ROUTES = (Route("GET", "/metrics", Metrics.scrape, Access.STATUS, RunsOn.ALL),)
 
 
-def zookeeper_metrics(server: ServerView, reactor: Any) -> Collector:
-    """Its figures under ZooKeeper's names; none while it does not serve."""
-    return ZooKeeperCollector(lambda: server.figures() if server.serving else (), reactor.seconds)
+def server_sources(server: ServerStatus) -> tuple[MetricSource, ...]:
+    """The metrics of one member or proxy, without those of its process."""
+    return partial(server_metrics, server), CertificateExpiry(server.config).metrics
+
+
+def zookeeper_collector(server: ServerStatus, reactor: Reactor) -> Collector:
+    """Its metrics under ZooKeeper's names; none while it does not serve."""
+    return ZooKeeperCollector(lambda: server.metrics() if server.serving else (), reactor.seconds)
 
 
 class OperatorListeners:
-    """Opens those that are configured. `sources` add their figures to the member's in the metrics of both."""
+    """Opens those that are configured. `sources` add their metrics to the member's in the metrics of both."""
 
-    def __init__(self, server: ServerView, reactor: Any, *sources: FigureSource) -> None:
+    def __init__(self, server: ServerStatus, reactor: Reactor, *sources: MetricSource) -> None:
         self._server = server
         self._reactor = reactor
         self._stalls = StallMonitor(reactor)
-        self._sites: list[AdminSite] = []
+        self._sites: list[OperatorSite] = []
         self._listeners: list[Listener] = []
-        self.metrics = self._own_metrics(self._stalls.figures, self._figures, *sources)
+        self._admin: Listener | None = None
+        self._metrics_port: Listener | None = None
+        self._is_withheld = False
+        self.collector = self._own_collector(self._stalls.metrics, self._metrics, *sources)
 
-    def _own_metrics(self, *sources: FigureSource) -> Collector:
-        """Under znoded's names. `sources` have the figures of the process."""
-        return FigureCollector(*server_sources(self._server), *sources)
+    def _own_collector(self, *sources: MetricSource) -> Collector:
+        """Under znoded's names. `sources` have the metrics of the process."""
+        return MetricCollector(*server_sources(self._server), *sources)
 
-    def _zookeeper_metrics(self) -> Collector:
-        return zookeeper_metrics(self._server, self._reactor)
+    def _zookeeper_collector(self) -> Collector:
+        return zookeeper_collector(self._server, self._reactor)
 
-    async def open(self, admin_pages: Resource, login: Login | None = None) -> None:
+    async def open(self, router: Router) -> None:
         """Listen. Raises CannotListenError."""
         config = self._server.config
         self._stalls.start()
         if config.admin.listen:
-            site = AdminSite(admin_pages, self._reactor, "admin", ADMIN_CONNECTIONS)
-            site.login = login
+            site = OperatorSite(router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate.is_operator)
             try:
-                await self._listen(config.admin.listen, config.admin.tls, site)
+                self._admin = await self._listen(config.admin.listen, config.admin.tls, site)
             except CannotListenError as error:
                 if not config.admin.optional:
                     raise
                 log.warn("running without the admin listener (admin.serverPort chooses its port): {error}", error=error)
+        if not self._is_withheld:
+            await self.resume()
+
+    async def withhold(self) -> None:
+        """Leave the metrics port to another process until `resume`, also if `open` is called meanwhile."""
+        self._is_withheld = True
+        if listener := self._metrics_port:
+            self._metrics_port = None
+            self._listeners.remove(listener)
+            self._sites.pop().abort_connections()
+            await listener.stopListening()
+
+    async def resume(self) -> None:
+        """Open the metrics port. Raises CannotListenError."""
+        config, self._is_withheld = self._server.config, False
         if config.metrics.listen:
-            root = Pages()  # type: ignore[no-untyped-call]
-            root.putChild(b"metrics", Metrics(self._zookeeper_metrics(), self.metrics))
-            site = AdminSite(root, self._reactor, "metrics", METRICS_CONNECTIONS)
-            await self._listen(config.metrics.listen, config.metrics.tls, site)
+            without_admin = replace(config, admin=AdminConfig())  # `[admin]` does not apply to this port
+            gate = Gate(lambda: without_admin, OperatorAccess(None, config.auth))
+            router = Router(
+                METRICS_PORT_ROUTES, [Metrics(self._zookeeper_collector(), self.collector)], RunsOn.ALL, gate
+            )
+            site = OperatorSite(router, self._reactor, "metrics", METRICS_CONNECTIONS)
+            self._metrics_port = await self._listen(config.metrics.listen, config.metrics.tls, site)
 
     async def close(self) -> None:
         """Stop listening."""
         self._stalls.stop()
+        self._admin = self._metrics_port = None
         while self._listeners:
             await self._listeners.pop().stopListening()
+
+    def announce(self) -> Iterator[str]:
+        """Where the web page is."""
+        if self._admin:
+            yield f"The web page is at {self._admin.url(has_tls=self._server.config.admin.tls is not None)}"
 
     def abort_connections(self) -> None:
         """Close the connections that `close` left open."""
         for site in self._sites:
             site.abort_connections()
 
-    async def _listen(self, endpoint: str, tls: TlsTable | None, site: AdminSite) -> None:
-        self._listeners.append(await site.open(endpoint, tls))
+    async def _listen(self, endpoint: str, tls: TlsTable | None, site: OperatorSite) -> Listener:
+        self._listeners.append(listener := await site.open(endpoint, tls))
         self._sites.append(site)
+        return listener
 
-    def _figures(self) -> Iterator[Figure]:
+    def _metrics(self) -> Iterator[Metric]:
         for site in self._sites:
-            yield from site.figures()
+            yield from site.metrics()

@@ -2,34 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from heapq import nsmallest
 from http import HTTPStatus
 from itertools import islice
-from typing import Any
 
-from twisted.internet.defer import Deferred, succeed
-from twisted.logger import Logger
-
-from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewer
-from znoded.admin.json_routes import (
-    Answer,
-    JsonRoutes,
-    RouteError,
-    bad_request,
-    catch_up,
-    catch_up_unless_declined,
-    number_parameter,
-    viewer_of,
-    wait_until,
-)
+from znoded.admin.status import refreshed
+from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unknown
+from znoded.http.reads import Reads
+from znoded.http.route import Answer, Call
 from znoded.net.wall_clock import wall_ms
-from znoded.server.front_end import FrontEnd
+from znoded.server.sessions import SessionTracker
+from znoded.status.four_letter_words import Words
 from znoded.status.server_view import ConnectionView
 from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import AT_A_PROXY, Session, as_long, attach_member
-
-log = Logger()
 
 ID_MOST = (1 << 64) - 1
 PAGE_SESSIONS = 1_000
@@ -45,23 +33,32 @@ def session_text(session_id: int) -> str:
     return f"0x{session_id & ID_MOST:x}"
 
 
-class Sessions(JsonRoutes):
+class Sessions:
     """Every member knows every session and its member. Only that member or proxy knows the client's address."""
 
-    def __init__(self, member: FrontEnd, reactor: Any, access: OperatorAccess) -> None:
-        super().__init__({("GET", ""): self._list, ("POST", "expire"): self._expire}, access)
+    def __init__(
+        self,
+        reads: Reads,
+        live: SessionTracker,
+        workers: Words | None,
+        member: int | None,
+        propose: Callable[[bytes], bool],
+    ) -> None:
+        """`workers` is None without workers, and `member` at a proxy."""
+        self._reads = reads
+        self._tree = reads.tree
+        self._live = live
+        self._workers = workers
         self._member = member
-        self._reactor = reactor
+        self._propose = propose
 
-    async def _list(self, request: Any) -> Answer:
-        member = self._member
-        viewer = viewer_of(request, self._access, member.config)
-        only = number_parameter(request, "id", most=ID_MOST)
-        after = number_parameter(request, "after", most=ID_MOST)
-        limit = number_parameter(request, "limit", 1, PAGE_SESSIONS) or PAGE_SESSIONS
-        await catch_up_unless_declined(request, member, self._reactor)
+    async def page(self, call: Call) -> Answer:
+        """The sessions behind `after`, or the one of `id`."""
+        only, after = call.number("id", most=ID_MOST), call.number("after", most=ID_MOST)
+        limit = call.number("limit", 1, PAGE_SESSIONS) or PAGE_SESSIONS
+        await self._reads.barrier(is_serializable=call.is_serializable)
         at_workers = await self._workers_connections()
-        sessions = member.tree.sessions
+        sessions, viewer = self._tree.sessions, call.viewer
         if only is not None:
             ids = [self._session(only).id]
         elif after is None:
@@ -76,21 +73,18 @@ class Sessions(JsonRoutes):
             size_bytes += sum(map(len, page[-1]["ephemerals"]))
             if size_bytes >= PAGE_BYTES:
                 break
-        number = None if member.config.is_proxy else member.config.member
-        return {"member": number, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
+        return {"member": self._member, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
 
-    def _workers_connections(self) -> Deferred[dict[int, ConnectionView]]:
+    async def _workers_connections(self) -> dict[int, ConnectionView]:
         """By their sessions."""
-        if not self._member.config.client.workers:
-            return succeed({})
-        words = self._member.words
-        found: Deferred[dict[int, ConnectionView]] = Deferred()
-        words.refresh(b"cons", lambda: found.callback({each.session_id: each for each in words.server.connections()}))
-        return found
+        if self._workers is None:
+            return {}
+        await refreshed(self._workers, b"cons")
+        return {each.session_id: each for each in self._workers.server.clients.connections()}
 
     def _shown(self, session: Session, at_worker: ConnectionView | None, viewer: Viewer, paths_most: int) -> Answer:
         """A path is shown to whoever could find it by listing from the root."""
-        live, tree = self._member.sessions.get(session.id), self._member.tree
+        live, tree = self._live.get(session.id), self._tree
         connection = (live.connection if live else None) or at_worker
         address = None
         if connection is not None:
@@ -110,29 +104,31 @@ class Sessions(JsonRoutes):
         }
 
     def _session(self, number: int) -> Session:
-        session = self._member.tree.sessions.get(as_long(number))
+        session = self._tree.sessions.get(as_long(number))
         if session is None:
             raise RouteError(HTTPStatus.NOT_FOUND, "no_session", f"there is no session {session_text(number)}")
         return session
 
-    async def _expire(self, request: Any) -> Answer:
-        member, client = self._member, getattr(request.getClientAddress(), "host", "a Unix socket")
-        if member.config.is_proxy:
-            message = "this is a proxy, which may not expire sessions; use the admin listener of a member"
-            raise RouteError(HTTPStatus.MISDIRECTED_REQUEST, "not_a_member", message)
-        number = number_parameter(request, "id", most=ID_MOST)
+    async def expire(self, call: Call) -> Answer:
+        """End the session `id`."""
+        tree, number = self._tree, call.number("id", most=ID_MOST)
         if number is None:
             raise bad_request("id is required: POST /sessions/expire?id=0x100...")
-        await catch_up(member, self._reactor)
+        await self._reads.barrier()
         session, name = self._session(number), session_text(number)
-        if not member.tree.orders_writes:
+        if not tree.orders_writes:
             message = "ZooKeeper owns the sessions in this phase of the migration"
             raise RouteError(HTTPStatus.CONFLICT, "migrating", message)
         count = len(session.ephemerals or ())
-        if not member.propose(expire_session(wall_ms(), session.id, session.attach, member.tree.term)):
-            raise RouteError(HTTPStatus.SERVICE_UNAVAILABLE, "unavailable", "writes are refused: the disk is full")
-        log.warn("an operator at {client} expires session {session}", client=client, session=name)
-        if not await wait_until(lambda: session.id not in member.tree.sessions, self._reactor):
+        if not self._propose(expire_session(wall_ms(), session.id, session.attach, tree.term)):
+            raise disk_full()
+        if not await self._reads.until(lambda: session.id not in tree.sessions):
             message = f"session {name} has not ended: it reconnected, or the leader changed; retry"
-            raise RouteError(HTTPStatus.GATEWAY_TIMEOUT, "outcome_unknown", message)
+            raise outcome_unknown(message)
         return {"expired": name, "ephemeral_count": count}
+
+
+def expire_error(error: RouteError) -> RouteError:
+    """A proxy has `/sessions`, so its refusal names what it lacks."""
+    message = "this is a proxy, which may not expire sessions; use the admin listener of a member"
+    return RouteError(error.status, error.code, message) if error.code == "not_a_member" else error

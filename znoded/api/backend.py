@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, NamedTuple
-
-from twisted.internet.defer import Deferred, TimeoutError
+from typing import NamedTuple, Protocol
 
 from znoded.api import errors
-from znoded.api.waiting import PATIENCE_S, RETRY_S, Waiting
+from znoded.api.items import Fields
+from znoded.api.read_errors import named_errors
+from znoded.api.waiting import PATIENCE_S, Waiting
+from znoded.http.reads import Reads
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
-from znoded.server.front_end import FrontEnd
+from znoded.net.http import LimitedRequest
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend as Log
+from znoded.server.limiter import Limiter
 from znoded.server.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
+from znoded.server.state import ServerState
+from znoded.server.unconnected import UnconnectedSessions
 from znoded.tree.acl import Identities
 from znoded.tree.commands import encode_identities
 from znoded.tree.history.history import History
@@ -30,15 +36,46 @@ class Committed(NamedTuple):
     revision: int
 
 
+class TenantRules(Protocol):
+    """What tenants add to a request. The first three methods raise ApiError."""
+
+    def charge(self, operation: str, asked: Fields, identities: Identities) -> None: ...
+
+    def charge_root_range(self, items: list[Fields], identities: Identities) -> None: ...
+
+    def count_stream(self, path: bytes, request: LimitedRequest) -> None: ...
+
+    def explained(self, error: errors.ApiError) -> errors.ApiError: ...
+
+
 class Backend:
     """One member, as its API sees it."""
 
-    def __init__(self, member: FrontEnd, reactor: Any) -> None:
-        self.member = member
-        self.tree = member.tree
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        log: Log,
+        reactor: Reactor,
+        reads: Reads,
+        session: LocalSession,
+        sessions: UnconnectedSessions,
+        waiting: Waiting,
+        tenants: TenantRules,
+    ) -> None:
+        """`session` is the one that transactions are written in, and `sessions` are those of the API's clients."""
+        self.state = state
+        self.tree = state.tree
+        self.availability = availability
+        self.limiter = limiter
+        self.log = log
         self.reactor = reactor
-        self._session = LocalSession(member, reactor, int(PATIENCE_S * 1000))
-        self.waiting = Waiting(member, reactor)
+        self.reads = reads
+        self._session = session
+        self.sessions = sessions
+        self.waiting = waiting
+        self.tenants = tenants
 
     def start(self) -> None:
         """Begin to write, and to be woken."""
@@ -58,7 +95,7 @@ class Backend:
     @property
     def value_limit_bytes(self) -> int:
         """What the keys and values of one transaction may have together."""
-        return self.member.limits.frame_bytes - COMMAND_BYTES
+        return self.state.limits.frame_bytes - COMMAND_BYTES
 
     @property
     def history(self) -> History:
@@ -69,30 +106,25 @@ class Backend:
 
     def require_role(self, path: bytes, identities: Identities) -> None:
         """Raise no_auth unless the roles allow reading at `path`. This comes before any look at what is there."""
-        if not self.tree.roles_let_read(path, identities):
-            raise errors.no_auth(path.decode(errors="replace"))
+        with named_errors():
+            self.reads.require_role(path, identities)
 
     async def fresh(self) -> None:
         """Return when all that was committed before is applied here. Raises not_leader."""
-        if not self.member.serving or self.member.turns_clients_away:
-            raise errors.not_leader()
-        gate = self.member.gate
-        if gate is None:
-            return
-        deadline_s = self.reactor.seconds() + PATIENCE_S
-        while not await self._confirmed(gate.confirm, deadline_s):
-            if self.reactor.seconds() >= deadline_s:
-                raise errors.not_leader()
-            await self.waiting.sleep(RETRY_S)
+        with named_errors():
+            await self.reads.barrier(PATIENCE_S)
 
-    async def _confirmed(self, confirm: Callable[[Callable[[bool], None]], None], deadline_s: float) -> bool:
-        done: Deferred[bool] = Deferred()
-        confirm(lambda is_confirmed: None if done.called else done.callback(is_confirmed))
-        done.addTimeout(max(deadline_s - self.reactor.seconds(), 0), self.reactor)
-        try:
-            return await done
-        except TimeoutError:
-            return False
+    async def require_session(self, session_id: int) -> None:
+        """Return when the leader has confirmed that the session lives, and has all reports of it from here.
+
+        Raises session_expired, not_leader and outcome_unknown.
+        """
+        await self.fresh()
+        if (live := self.state.sessions.get(session_id)) is not None:
+            # A standalone server has no read index to wait for, and may be writing the expiry.
+            await self.waiting.until(lambda: not live.closing or session_id not in self.tree.sessions)
+        if session_id not in self.tree.sessions or session_id in self.tree.moves.ending:
+            raise errors.session_expired()
 
     # ---- writes
 
@@ -105,10 +137,10 @@ class Backend:
         encoded = encode_identities(identities)
         if len(record) > self.value_limit_bytes:
             raise errors.value_too_large(self.value_limit_bytes)
-        if self.member.follows:
+        if self.availability.follows:
             raise errors.migrating()
-        if not self.member.backend.writable:
-            raise errors.disk_full() if self.member.serving else errors.stopping()
+        if not self.log.writable:
+            raise errors.disk_full() if self.availability.serving else errors.stopping()
         try:
             written = await self._session.write(record, encoded)
         except Busy:
@@ -117,7 +149,7 @@ class Backend:
             raise errors.not_leader() from None
         except OutcomeUnknown:
             raise errors.outcome_unknown() from None
-        if written.error == ErrorCode.UNIMPLEMENTED and self.member.follows:
+        if written.error == ErrorCode.UNIMPLEMENTED and self.availability.follows:
             raise errors.migrating()
         if written.error:
             raise errors.of_refusal(written.error)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Protocol
+
+from znoded.net.reactor_types import Reactor
 
 
-class Debtor(Protocol):
+class SlowConsumer(Protocol):
     """A client that has not read everything that was written for it."""
 
     def cut(self) -> int:
@@ -19,7 +21,7 @@ class Unread:
     Streams that watch the same share what they are told, so it counts once, however many have yet to read it.
     """
 
-    def __init__(self, reactor: Any, limit_bytes: int, were_cut: Callable[[int], None]) -> None:
+    def __init__(self, reactor: Reactor, limit_bytes: int, were_cut: Callable[[int], None]) -> None:
         self._were_cut = were_cut
         self._reactor = reactor
         self._limit_bytes = limit_bytes
@@ -28,7 +30,7 @@ class Unread:
         self.cut_count = 0
         self._shared: dict[int, tuple[bytes, int]] = {}
         #: In the order in which they began to owe.
-        self._debtors: dict[Debtor, None] = {}
+        self._consumers: dict[SlowConsumer, None] = {}
         self._is_enforcing_later = False
 
     def hold(self, shared: bytes) -> None:
@@ -53,20 +55,20 @@ class Unread:
             self._is_enforcing_later = True
             self._reactor.callLater(0, self._enforce)
 
-    def owe(self, debtor: Debtor) -> None:
+    def owe(self, consumer: SlowConsumer) -> None:
         """It has something to read, if it had not before."""
-        self._debtors.setdefault(debtor)
+        self._consumers.setdefault(consumer)
 
-    def paid(self, debtor: Debtor) -> None:
+    def paid(self, consumer: SlowConsumer) -> None:
         """It has read everything, or is gone."""
-        self._debtors.pop(debtor, None)
+        self._consumers.pop(consumer, None)
 
     def _enforce(self) -> None:
         self._is_enforcing_later = False
         before = self.cut_count
-        while self.total_bytes > self._limit_bytes and self._debtors:
-            debtor = next(iter(self._debtors))
-            self.cut_count += debtor.cut()
-            assert debtor not in self._debtors, "who is cut owes nothing any more"
+        while self.total_bytes > self._limit_bytes and self._consumers:
+            consumer = next(iter(self._consumers))
+            self.cut_count += consumer.cut()
+            assert consumer not in self._consumers, "who is cut owes nothing any more"
         if self.cut_count > before:
             self._were_cut(self.cut_count - before)

@@ -33,7 +33,7 @@ class ApiChannel(LimitedChannel):
         self.site.unread.paid(self)
 
     def cut(self) -> int:
-        """Break off in the midst of an answer: see `Debtor`."""
+        """Break off in the midst of an answer: see `SlowConsumer`."""
         self._was_read()
         self.abort()
         return 1

@@ -15,6 +15,7 @@ from twisted.web.server import NOT_DONE_YET
 
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
+from znoded.api.connections import ApiRequest
 from znoded.api.identity import identities_of
 from znoded.api.items import Fields, with_text
 from znoded.api.lines import Form, line
@@ -25,7 +26,6 @@ from znoded.api.request import asked_of, form_of, hosts_of, last_event_id
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, Schema
 from znoded.api.sink import StreamSink
 from znoded.api.streams import Stream, WatchStream
-from znoded.api.tenants import charge, charge_root_range, count_stream, explained
 from znoded.net.hosts import is_known
 from znoded.tree.acl import Identities
 
@@ -67,9 +67,9 @@ class Api(Resource):
                 self._routes.setdefault(path, {})[method.upper()] = described
                 self._acts[name] = act
 
-    def render(self, request: Any) -> Any:
+    def render(self, request: ApiRequest) -> Any:
         """Answer any request, whatever its method."""
-        config = self._backend.member.config
+        config = self._backend.state.config
         operation = NO_OPERATION
         try:
             hosts = hosts_of(request, bool(config.api.hosts))
@@ -91,25 +91,24 @@ class Api(Resource):
         if operation in WAITS:
             request.interrupt = answering.cancel
         if not request.finished:
-            request.notifyFinish().addErrback(lambda _lost: answering.cancel())
+            request.on_gone(answering.cancel)
         return NOT_DONE_YET
 
-    def identities(self, request: Any) -> Identities:
+    def identities(self, request: ApiRequest) -> Identities:
         """Who sent a request. Raises auth_failed."""
-        member, host = self._backend.member, request.channel.host
-        certified = certificate_identities(request.transport, member.config.auth) if member.config.api.tls else ()
+        state, host = self._backend.state, request.channel.host
+        certified = certificate_identities(request.transport, state.config.auth) if state.config.api.tls else ()
         try:
-            return identities_of(request.getHeader(b"authorization"), host, member.config, certified)
+            return identities_of(request.getHeader(b"authorization"), host, state.config, certified)
         except errors.ApiError as error:
-            member.stats.auth_failures += 1
-            port = getattr(request.getClientAddress(), "port", 0)
-            member.complaints.add(host, port, f"API request refused: {error.body['message']}")
+            state.stats.auth_failures += 1
+            state.complaints.add(host, request.peer[1], f"API request refused: {error.body['message']}")
             raise
 
     def _count(self, operation: str, result: str) -> None:
         self._site.requests[operation, result] += 1
 
-    def _route(self, request: Any) -> Schema:
+    def _route(self, request: ApiRequest) -> Schema:
         path = request.path.decode(errors="replace")
         methods = self._routes.get(path)
         if methods is None:
@@ -121,29 +120,29 @@ class Api(Resource):
             raise errors.no_such_method(method, allowed)
         return methods[method]
 
-    def _openapi(self, request: Any) -> bytes:
+    def _openapi(self, request: ApiRequest) -> bytes:
         """The document, whoever asks for it."""
         return _reply(request, DOCUMENT_BYTES)
 
-    async def answer(self, request: Any, operation: str, asked: Fields, identities: Identities) -> None:
+    async def answer(self, request: ApiRequest, operation: str, asked: Fields, identities: Identities) -> None:
         """Carry it out and answer. It is cancelled when its client is gone, or the member stops."""
         act = self._acts[operation]
         try:
             if self._backend.tree.tenants is not None:
-                charge(self._backend, operation, asked, identities)
+                self._backend.tenants.charge(operation, asked, identities)
             if operation in STREAMS:
                 await act(request, asked, identities)
             else:
                 answer = await act(asked, identities)
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
-                    charge_root_range(self._backend, answer["items"], identities)
+                    self._backend.tenants.charge_root_range(answer["items"], identities)
                 if asked.get("with_text"):
                     answer = with_text(answer)
                 _finish(request, _reply(request, json.dumps(answer).encode() + b"\n"))
             self._count(operation, SUCCESS)
             return
         except errors.ApiError as refusal:
-            error = explained(self._backend, refusal)
+            error = self._backend.tenants.explained(refusal)
         except CancelledError:
             error = errors.stopping()
         except Exception:
@@ -151,7 +150,7 @@ class Api(Resource):
             error = errors.internal()
         self.refuse(request, operation, asked, error)
 
-    def refuse(self, request: Any, operation: str, asked: Fields, error: errors.ApiError) -> None:
+    def refuse(self, request: ApiRequest, operation: str, asked: Fields, error: errors.ApiError) -> None:
         """Answer with an error."""
         self._count(operation, CLIENT_GONE if request.is_gone else error.code)
         if request.is_gone:
@@ -165,7 +164,7 @@ class Api(Resource):
 
     # ---- streams
 
-    async def _watch(self, request: Any, asked: Fields, identities: Identities) -> None:
+    async def _watch(self, request: ApiRequest, asked: Fields, identities: Identities) -> None:
         if ("key" in asked) == ("prefix" in asked):
             raise errors.bad_request("give either key or prefix", "key")
         path = (asked["prefix"] if "prefix" in asked else asked["key"]).encode()
@@ -178,49 +177,49 @@ class Api(Resource):
         oldest = max(self._backend.history.oldest, self._backend.tree.moves.oldest_revision(path, "prefix" in asked))
         if after is not None and after < oldest:
             raise errors.compacted(oldest)
-        if after is not None and self._backend.member.tree.jumps.is_lost(after):
+        if after is not None and self._backend.state.tree.jumps.is_lost(after):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
         form = form_of(request, asked)
-        count_stream(self._backend, path, request)
+        self._backend.tenants.count_stream(path, request)
         self._begin(request, form, WatchStream(self._feed, form, path, "prefix" in asked, after, identities))
 
-    async def _observe(self, request: Any, asked: Fields, identities: Identities) -> None:
+    async def _observe(self, request: ApiRequest, asked: Fields, identities: Identities) -> None:
         election = asked["election"].encode()
         await self._backend.fresh()
         await self._locks.queues.of(election)  # so that it is known when the stream begins
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
-        count_stream(self._backend, election, request)
+        self._backend.tenants.count_stream(election, request)
         self._begin(request, form, LeaderStream(self._feed, self._locks, form, election, identities))
 
-    def _begin(self, request: Any, form: Form, stream: Stream) -> None:
+    def _begin(self, request: ApiRequest, form: Form, stream: Stream) -> None:
         _set_stream_headers(request, form)
         request.notifyFinish().addBoth(lambda _gone: stream.end())
         request.interrupt = lambda: stream.end(errors.stopping())
         stream.open(StreamSink(request, stream, self._feed.unread))
 
 
-def _is_browser_to_retry(request: Any, asked: Fields, error: errors.ApiError) -> bool:
+def _is_browser_to_retry(request: ApiRequest, asked: Fields, error: errors.ApiError) -> bool:
     """An EventSource gives up for good on any status but 200, so a temporary error must reach it as an event."""
     is_resuming = form_of(request, asked).is_sse and last_event_id(request) is not None
     return is_resuming and error.status in (429, 503)
 
 
-def _set_stream_headers(request: Any, form: Form) -> None:
+def _set_stream_headers(request: ApiRequest, form: Form) -> None:
     request.setHeader(b"content-type", form.content_type)
     request.setHeader(b"cache-control", b"no-store")
     request.setHeader(b"connection", b"close")
     request.setHeader(b"x-accel-buffering", b"no")  # nginx passes each line on at once
 
 
-def _reply(request: Any, body: bytes) -> bytes:
+def _reply(request: ApiRequest, body: bytes) -> bytes:
     request.setHeader(b"content-type", b"application/json")
     request.setHeader(b"x-content-type-options", b"nosniff")
     request.setHeader(b"cache-control", b"no-store")
     return body
 
 
-def _reply_error(request: Any, error: errors.ApiError) -> bytes:
+def _reply_error(request: ApiRequest, error: errors.ApiError) -> bytes:
     request.setResponseCode(error.status)
     if isinstance(wait_ms := error.body.get("retry_after_ms"), int):
         request.setHeader(b"retry-after", b"%d" % -(-wait_ms // 1000))
@@ -229,7 +228,7 @@ def _reply_error(request: Any, error: errors.ApiError) -> bytes:
     return _reply(request, json.dumps({"error": error.body}).encode() + b"\n")
 
 
-def _finish(request: Any, body: bytes) -> None:
+def _finish(request: ApiRequest, body: bytes) -> None:
     request.setHeader(b"content-length", str(len(body)).encode())
     request.write(body)
     request.finish()

@@ -67,7 +67,8 @@ class Feed:
         self._is_held_up = False
         self._is_advancing_later = False
         self._ticks = 0
-        self._access_changes = backend.member.access_changes
+        self._access_changes = backend.state.access_changes
+        self._divergences = backend.state.divergences
         self._timer = LoopingCall(self._tick)
         self._timer.clock = backend.reactor
 
@@ -243,12 +244,15 @@ class Feed:
     # ---- the clock
 
     def _tick(self) -> None:
-        member = self.backend.member
-        if member.turns_clients_away:
+        state = self.backend.state
+        if self._divergences != state.divergences:  # the one error after which a client lists again
+            self._divergences = state.divergences
+            self._end_all(errors.compacted(self.backend.revision))
+        if self.backend.availability.turns_clients_away:
             self._end_all(errors.not_leader())
             return
-        if self._access_changes != member.access_changes:
-            self._access_changes = member.access_changes
+        if self._access_changes != state.access_changes:
+            self._access_changes = state.access_changes
             self._end_all(errors.access_changed())
         self.advance()
         self.past.forget_unused()

@@ -32,7 +32,7 @@ class Group:
         self.identities = identities
         self.streams: dict[Stream, None] = {}
         self._feed = feed
-        self._limit_bytes = feed.backend.member.limits.queued_bytes_per_connection
+        self._limit_bytes = feed.backend.state.limits.queued_bytes_per_connection
         #: Each with the revision up to which all is told with it.
         self._lines: deque[tuple[int, bytes]] = deque()
         self._lines_bytes = 0
@@ -123,7 +123,7 @@ class Group:
 
     def too_slow(self, stream: Stream) -> errors.ApiError:
         """Why such a stream ends. The hit of the limit is counted."""
-        self._feed.backend.member.limit_hit("queued_bytes_per_connection", "an API client", "its stream is ended")
+        self._feed.backend.limiter.hit("queued_bytes_per_connection", "an API client", "its stream is ended")
         return errors.slow_reader(stream.position, self._limit_bytes)
 
     def progress(self, revision: int) -> None:

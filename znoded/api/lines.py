@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from znoded.api.items import Fields, text_of, value_of, with_text
-from znoded.tree.acl import Identities
+from znoded.http.reads import present_acl
+from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
@@ -49,12 +50,14 @@ class EncodedChange:
     def __init__(self, tree: Tree, change: Change) -> None:
         self._tree = tree
         self.path = change.path
+        #: A replayed event must not give away a value that is still current.
+        self._present_acl = present = present_acl(tree, change.path, change.current)
         #: Whether all may read it.
-        self.is_open = change.acl is None and tree.roles_let_read(change.path, ())
+        self.is_open = change.acl is None and present is None and tree.roles_let_read(change.path, ())
         #: Whether it depends on the address of who asks.
-        self.is_by_address = any(entry.scheme == ADDRESS_SCHEME for entry in change.acl or ()) or (
-            tree.tenants is not None and tree.tenants.may_name_addresses(change.path)
-        )
+        self.is_by_address = any(
+            entry.scheme == ADDRESS_SCHEME for entry in (*(change.acl or ()), *(present or ()))
+        ) or (tree.tenants is not None and tree.tenants.may_name_addresses(change.path))
         self._change = change
         self._verdicts: dict[Identities, bool] = {}
         self._json: dict[bool, bytes] = {}
@@ -65,8 +68,10 @@ class EncodedChange:
         if self.is_open:
             return change.kind in EVENTS
         if identities not in self._verdicts:
-            self._verdicts[identities] = change.kind in EVENTS and self._tree.may_read(
-                change.path, change.acl, identities
+            self._verdicts[identities] = (
+                change.kind in EVENTS
+                and allowed(self._present_acl, READ, identities)
+                and self._tree.may_read(change.path, change.acl, identities)
             )
         return self._verdicts[identities]
 

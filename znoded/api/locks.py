@@ -156,7 +156,7 @@ class Locks:
                 return Held(own.path, own.token)
             if ahead is None:
                 # So it is here; the newest may be that the session is over.
-                await self._backend.fresh()
+                await self._backend.require_session(wish.session.id)
                 is_confirmed = True
                 continue
             is_confirmed = False
@@ -207,7 +207,9 @@ class Locks:
         """Leave the line, whatever it takes; a session that ended has left it."""
         wish = attempt.wish
         while (
-            attempt.may_be_in_line and wish.session.id in self._backend.tree.sessions and self._backend.member.serving
+            attempt.may_be_in_line
+            and wish.session.id in self._backend.tree.sessions
+            and self._backend.availability.serving
         ):
             try:
                 # Behind this write, all that was written for this attempt before is applied.

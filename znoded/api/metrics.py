@@ -1,36 +1,38 @@
-"""The figures of the API for /metrics. docs/metrics.md names each with its unit."""
+"""The metrics of the API for /metrics. docs/metrics.md names each with its unit."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from znoded.api.site import ApiSite
-from znoded.status.figures import Counter, Figure, Gauge
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
 
 
-def api_figures(api: ApiSite | None) -> Iterator[Figure]:
+def api_metrics(api: ApiSite | None) -> Iterator[Metric]:
     """An API that is not served has none."""
     if api is not None:
-        yield from request_figures(api)
-        yield from connection_figures(api)
-        yield from stream_figures(api)
+        yield from request_metrics(api)
+        yield from connection_metrics(api)
+        yield from stream_metrics(api)
 
 
-def request_figures(api: ApiSite) -> Iterator[Figure]:
+def request_metrics(api: ApiSite) -> Iterator[Metric]:
     """Of the requests that this site answered."""
     for (operation, result), count in sorted(api.requests.items()):
-        yield Counter("api_requests", count, "Answered requests", {"operation": operation, "result": result})
+        yield counter("api_requests", count, "requests", "Answered", PARENT, operation=operation, result=result)
 
 
-def connection_figures(api: ApiSite) -> Iterator[Figure]:
+def connection_metrics(api: ApiSite) -> Iterator[Metric]:
     """Of the port, which the cells of a proxy share."""
-    yield Counter("api_slow_readers_cut", api.unread.cut_count, "Clients cut off for what they had not read")
-    yield Gauge("api_connections", api.connections_count, "Open connections")
-    yield Gauge("api_unread_bytes", api.unread.total_bytes, "Bytes held for clients that have not read them")
+    yield counter("api_slow_readers_cut", api.unread.cut_count, "clients", "Cut off for unread output", PARENT)
+    yield gauge("api_connections", api.connections_count, "connections", "Open connections", PARENT)
+    yield gauge("api_unread_bytes", api.unread.total_bytes, "bytes", "Output that clients have not read", PARENT)
 
 
-def stream_figures(api: ApiSite) -> Iterator[Figure]:
+def stream_metrics(api: ApiSite) -> Iterator[Metric]:
     """Of the requests that stay open."""
-    yield Gauge("api_streams", len(api.feed), "Open watches and observers")
-    yield Gauge("api_stream_lag", api.feed.lag, "Revisions that the stream furthest behind has yet to be sent")
-    yield Gauge("api_waiting_acquires", api.locks.waiting_count, "Requests that wait for a lock or an election")
+    yield gauge("api_streams", len(api.feed), "streams", "Open watches and observers", PARENT)
+    yield gauge("api_stream_lag", api.feed.lag, "revisions", "Lag of the stream furthest behind", PARENT)
+    yield gauge(
+        "api_waiting_acquires", api.locks.waiting_count, "requests", "Waiting for a lock or an election", PARENT
+    )

@@ -8,14 +8,15 @@ from twisted.internet.defer import CancelledError
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.history_errors import named_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
-from znoded.api.listing import PAGE_BYTES, list_children
+from znoded.api.read_errors import named, named_errors
 from znoded.api.sessions import Sessions, secret_of
-from znoded.api.sliced_sort import SortedChildren
 from znoded.api.subtree_delete import delete_subtree
+from znoded.api.waiting import PATIENCE_S
+from znoded.http.errors import RouteError
+from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
-from znoded.tree.acl import READ, Identities, allowed
+from znoded.tree.acl import Identities
 from znoded.tree.history.history import PastNode
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import parsed_stat
@@ -23,6 +24,8 @@ from znoded.tree.znode import parsed_stat
 LINEARIZABLE = "linearizable"
 PAST = "past"
 SLICE_KEYS = 200
+#: A page ends when its values reach this size.
+PAGE_BYTES = 4 * 1024 * 1024
 
 _RELATIONS = {"=": Relation.EQUAL, "!=": Relation.NOT_EQUAL, "<": Relation.LESS, ">": Relation.GREATER}
 _TARGETS = {target.name.lower(): target for target in Target}
@@ -35,26 +38,21 @@ class Operations:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._sessions = Sessions(backend)
-        self._sorted_children = SortedChildren(backend)
+        self._reads = backend.reads
 
     # ---- sessions
 
     async def session_create(self, asked: Fields, identities: Identities) -> Fields:
         """Begin a session."""
         session = await self._sessions.open(asked["timeout_ms"])
-        member = self._backend.member
-        if (live := member.sessions.get(session.id)) is not None:
-            member.expiry_log.connected(live, dict(identities)[b"ip"].decode())
-            member.expiry_log.report([live])
+        self._backend.sessions.opened(session.id, dict(identities)[b"ip"].decode())
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {"session": secret_of(session), **granted, **after_barrier(self._backend)}
 
     async def session_keepalive(self, asked: Fields, identities: Identities) -> Fields:
         """Hear of it, and answer when the leader has: whoever is answered has its full timeout."""
         session = await self._sessions.opened_by(asked["session"])
-        await self._backend.fresh()
-        if session.id not in self._backend.tree.sessions:
-            raise errors.session_expired()
+        await self._backend.require_session(session.id)
         return {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms, **after_barrier(self._backend)}
 
     async def session_close(self, asked: Fields, identities: Identities) -> Fields:
@@ -74,18 +72,20 @@ class Operations:
         """A page of the children of a key, now or as they were."""
         told = await self._read(asked)
         count = parsed_stat(self._readable(asked, told, identities).node).num_children
-        page, more = await list_children(self._backend, self._sorted_children, asked, told["revision"], identities)
-        return {"children": page, "child_count": count, "more": more, **told}
+        parent, after, keys_only = asked["key"].encode(), asked.get("after", "").encode(), asked["keys_only"]
+        with named_errors():
+            limits = asked["limit"], None if keys_only else PAGE_BYTES
+            page, more = await self._reads.children(parent, told["revision"], after, *limits)
+        children = [_child(each, keys_only, may_read_version(self._reads.tree, each, identities)) for each in page]
+        return {"children": children, "child_count": count, "more": more, **told}
 
     def _readable(self, asked: Fields, told: Fields, identities: Identities) -> PastNode:
-        self._backend.require_role(asked["key"].encode(), identities)
-        with named_errors():
-            past = self._backend.history.node_at(asked["key"].encode(), told["revision"])
-        if past is None:
-            raise errors.not_there(asked["key"], told["revision"], told["consistency"])
-        if not allowed(past.acl, READ, identities):
-            raise errors.no_auth(asked["key"])
-        return past
+        try:
+            return self._reads.znode(asked["key"].encode(), identities, told["revision"])
+        except RouteError as error:
+            if error.code == "no_node":
+                raise errors.not_there(asked["key"], told["revision"], told["consistency"]) from None
+            raise named(error) from None
 
     async def range(self, asked: Fields, identities: Identities) -> Fields:
         """A page of a key and all below it, as of one revision, read in slices: others have their turn in between."""
@@ -101,13 +101,13 @@ class Operations:
                 nodes, resume_after, unsorted = self._backend.history.range_slice(
                     prefix, told["revision"], resume_after, min(limit + 1 - len(found), SLICE_KEYS), children
                 )
-            readable = [past for past in nodes if self._backend.tree.may_read(past.path, past.acl, identities)]
+            readable = [past for past in nodes if may_read_version(self._reads.tree, past, identities)]
             page_bytes += sum(len(past.node) for past in readable)
             found += readable
             if unsorted is not None:
-                children[unsorted] = await self._sorted_children.of(unsorted, told["revision"])
+                children[unsorted] = await self._reads.sorted_children(unsorted, told["revision"])
             elif resume_after is not None:
-                await self._backend.waiting.sleep(0)
+                await self._reads.pause()
         page = found[: _page_length(found, limit)]
         items = [item_of(past.path, past.node, not asked["keys_only"]) for past in page]
         return {"items": items, "more": resume_after is not None or len(found) > len(page), **told}
@@ -119,12 +119,8 @@ class Operations:
             if asked["consistency"] == LINEARIZABLE:
                 await self._backend.fresh()
             return {"revision": self._backend.revision, "consistency": asked["consistency"]}
-        if revision > self._backend.revision:
-            await self._backend.fresh()
-        if revision > self._backend.revision:
-            raise errors.future_revision(self._backend.revision)
-        if (first_new := self._backend.member.tree.jumps.skipped_to(revision)) is not None:
-            raise errors.compacted(first_new)  # what was read at it before a restore is lost
+        with named_errors():
+            await self._reads.past_revision(revision, PATIENCE_S)
         return {"revision": revision, "consistency": PAST}
 
     # ---- writes
@@ -161,6 +157,16 @@ class Operations:
 def after_barrier(backend: Backend) -> Fields:
     """The revision and the consistency of an answer that comes after a write, or after the read barrier."""
     return {"revision": backend.revision, "consistency": LINEARIZABLE}
+
+
+def _child(child: PastNode, keys_only: bool, may_read: bool) -> Fields:
+    """As in ZooKeeper, READ on the parent shows the name. Everything else needs READ on the child."""
+    return {
+        "name": text_of(child.path.rpartition(b"/")[2]),
+        "key": text_of(child.path),
+        "child_count": parsed_stat(child.node).num_children if may_read else None,
+        "item": item_of(child.path, child.node, not keys_only) if may_read else None,
+    }
 
 
 def _page_length(found: list[PastNode], limit: int) -> int:

@@ -15,7 +15,6 @@ from twisted.internet.defer import DeferredLock
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.sliced_sort import sorted_in_slices
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted
 from znoded.tree.history.segment import Unreadable
@@ -173,7 +172,7 @@ class Queues:
             second_count += _second_count(found)
             return found
 
-        found = await sorted_in_slices(self._backend, tuple(tree.children.get(lock, ())), contenders)
+        found = await self._backend.reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
         whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
         self._kept[lock] = Queue(lock, revision, whole_from, found, second_count)
         if len(self._kept) > QUEUES:

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from znoded.api.backpressure import Unread
 from znoded.api.groups import Group
-from znoded.api.history_errors import named_errors
 from znoded.api.lines import EncodedRevision
+from znoded.api.read_errors import named_errors
 from znoded.tree.acl import Identities
 from znoded.tree.tree import Tree
 
@@ -43,7 +43,8 @@ class Past:
         Raises as `named_errors`.
         """
         self._is_used = True
-        for_all = (group.watched, after, self._tree.tenants and self._tree.tenants.changed_zxid)
+        tenants = self._tree.tenants
+        for_all = (group.watched, after, tenants and tenants.changed_zxid, self._tree.history.last_acl_revision)
         for_these = (*for_all, identities)
         found = self._portions.get(for_all) or self._portions.get(for_these)
         if found is not None:

@@ -10,12 +10,13 @@ from znoded.api import errors
 from znoded.api.items import Fields
 from znoded.api.lines import SSE_TYPE, Form
 from znoded.api.schema import Schema, check, resolved
+from znoded.net.http import LimitedRequest
 
 #: A body of many parts takes long to read, and everybody waits; base64, of which there may be much, has no commas.
 COMMAS_MOST = 100_000
 
 
-def asked_of(request: Any, described: Schema) -> Fields:
+def asked_of(request: LimitedRequest, described: Schema) -> Fields:
     """The fields of a request, checked. Raises bad_request."""
     if "requestBody" not in described:
         return _checked_query(request, described.get("parameters", ()))
@@ -23,7 +24,7 @@ def asked_of(request: Any, described: Schema) -> Fields:
     if content_type != b"application/json":
         # Which a page in a browser cannot send to a strange host without asking.
         raise errors.bad_request("the Content-Type must be application/json", "Content-Type")
-    body: bytes = request.content.read()
+    body: bytes = request.body
     if body.count(b",") > COMMAS_MOST:
         raise errors.bad_request("the body has too many parts")
     try:
@@ -38,10 +39,10 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(f"{name} is not JSON")
 
 
-def _checked_query(request: Any, parameters: Any) -> Fields:
+def _checked_query(request: LimitedRequest, parameters: Any) -> Fields:
     schemas: Mapping[str, Schema] = {parameter["name"]: parameter for parameter in parameters}
     fields: Fields = {}
-    for raw_name, values in request.args.items():
+    for raw_name, values in request.query.items():
         name = raw_name.decode(errors="replace")
         if name not in schemas:
             raise errors.bad_request(
@@ -72,25 +73,25 @@ def _typed(kind: str, text: str) -> object:
     return text
 
 
-def last_event_id(request: Any) -> int | None:
+def last_event_id(request: LimitedRequest) -> int | None:
     """Where a browser goes on, by itself."""
     text: bytes = request.getHeader(b"last-event-id") or b""
     return int(text) if text.isdigit() and len(text) < 20 else None
 
 
-def form_of(request: Any, asked: Fields) -> Form:
+def form_of(request: LimitedRequest, asked: Fields) -> Form:
     """NDJSON, or server-sent events if the Accept header asks for them."""
     accept: bytes = request.getHeader(b"accept") or b""
     return Form(SSE_TYPE in accept, asked["with_text"], request.clientproto == b"HTTP/1.1")
 
 
-def hosts_of(request: Any, has_names: bool) -> list[bytes]:
+def hosts_of(request: LimitedRequest, has_names: bool) -> list[bytes]:
     """The Host headers to check against DNS rebinding. `has_names`: whether `api.hosts` is set.
 
     By default nginx sends HTTP/1.0 with the name of its `upstream` block. No browser sends HTTP/1.0, and no public DNS
     name is without a dot, so such a name is not checked.
     """
-    hosts: list[bytes] = request.requestHeaders.getRawHeaders(b"host", [])
+    hosts = request.hosts
     if request.clientproto == b"HTTP/1.0" and not has_names:
         return [host for host in hosts if b"." in host]
     return hosts

@@ -19,19 +19,18 @@ class Sessions:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._member = backend.member
         self._tree = backend.tree
 
     async def open(self, timeout_ms: int) -> Session:
         """A new session, kept alive by what is asked for in it."""
-        config = self._member.config
+        config = self._backend.state.config
         timeout_ms = min(max(timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
-        if not self._member.serving or self._member.turns_clients_away:
+        if not self._backend.availability.serving or self._backend.availability.turns_clients_away:
             raise errors.not_leader()
-        if len(self._member.sessions) >= self._member.limits.sessions:
+        if len(self._backend.state.sessions) >= self._backend.state.limits.sessions:
             raise errors.busy()
         ids: list[int] = []
-        if not self._member.handshake.open_unconnected(timeout_ms, ids.append):
+        if not self._backend.sessions.open(timeout_ms, ids.append):
             raise errors.disk_full()
         await self._backend.waiting.until(lambda: bool(ids) and (ids[-1] in self._tree.sessions or not ids[-1]))
         if not ids[-1]:
@@ -44,19 +43,19 @@ class Sessions:
         if session_id not in self._tree.sessions:
             await self._backend.fresh()
         session = self._tree.sessions.get(session_id)
-        live = self._member.sessions.get(session_id)
+        live = self._backend.state.sessions.get(session_id)
         if session is None or live is None or not hmac.compare_digest(session.password, password):
             raise errors.session_expired()
         if session_id in self._tree.moves.ending:
             raise errors.session_expired()
-        self._member.heard(live)
+        self._backend.sessions.heard(live)
         return session
 
     async def close(self, session: Session) -> None:
         """End it; what it held is free then."""
         time_ms = wall_ms()
         attach, sequence = session.attach, session.sequence
-        if not self._member.propose(close_unconnected(time_ms, session.id, attach, sequence + 1)):
+        if not self._backend.log.propose([close_unconnected(time_ms, session.id, attach, sequence + 1)]):
             raise errors.disk_full()
         # A socket client may have had it, and written: then the command was refused, and another is needed.
         await self._backend.waiting.until(lambda: session.id not in self._tree.sessions or session.attach != attach)

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 
 from znoded.api.backpressure import Unread
+from znoded.net.http import LimitedRequest
 from znoded.net.sender import sender_for
 
 #: A stream that is ended gets so long to read what it is still owed.
@@ -21,13 +22,13 @@ class Writer(Protocol):
         """The client has read what was sent."""
 
     def cut(self) -> int:
-        """See `Debtor`: let go of the client with `Sink.abort`."""
+        """See `SlowConsumer`: let go of the client with `Sink.abort`."""
 
 
 class StreamSink:
     """Sends bytes that it shares with other sinks: it keeps no copy of what its client has not read yet."""
 
-    def __init__(self, request: Any, writer: Writer, unread: Unread) -> None:
+    def __init__(self, request: LimitedRequest, writer: Writer, unread: Unread) -> None:
         request.write(b"")
         self._writer = writer
         self._unread = unread
@@ -35,7 +36,8 @@ class StreamSink:
         self._sent = 0  # of the first of them
         self._is_finishing = False
         self._reactor = request.channel.site.reactor
-        self._transport = request.channel.transport
+        transport: Any = request.channel.transport
+        self._transport = transport
         self._transport.unregisterProducer()
         self._sender = sender_for(self._transport, self._resumed)
         self._sender.follow()
@@ -61,7 +63,7 @@ class StreamSink:
     def finish(self) -> None:
         """Close when all that was sent is read, or after a while."""
         aborting = self._reactor.callLater(LINGER_S, self._transport.abortConnection)
-        self._gone.addBoth(lambda _gone: aborting.active() and aborting.cancel())
+        self._gone.addBoth(lambda _gone: aborting.cancel() if aborting.active() else None)
         self._is_finishing = True
         if not self._waiting:
             self._sender.finish()
@@ -72,7 +74,7 @@ class StreamSink:
         self._transport.abortConnection()
 
     def cut(self) -> int:
-        """See `Debtor`."""
+        """See `SlowConsumer`."""
         return self._writer.cut()
 
     def _write(self) -> None:

@@ -19,7 +19,6 @@ from znoded.api.locks import Locks
 from znoded.net.balancers import Balancers
 from znoded.net.http import LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
-from znoded.server.front_end import FrontEnd
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
 BODY_FACTOR = 3
@@ -33,12 +32,12 @@ class ApiSite(LimitedSite):
     protocol = ApiChannel  # type: ignore[assignment]
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
-    def __init__(self, member: FrontEnd, reactor: Any, unread: Unread | None = None) -> None:
+    def __init__(self, backend: Backend, unread: Unread | None = None) -> None:
         """`unread` is that of the site that has the connections, if this one has none of its own."""
-        self.backend = Backend(member, reactor)
-        self.unread = unread or Unread(reactor, member.limits.api_unread_bytes, self._were_cut)
+        self.backend = backend
+        reactor = backend.reactor
+        self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._were_cut)
         self.feed = Feed(self.backend, self.unread)
-        self._member = member
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
@@ -47,10 +46,10 @@ class ApiSite(LimitedSite):
         self.answering: dict[Deferred[Any], None] = {}
         self.locks = Locks(self.backend)
         self.api = Api(self)
-        super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * member.limits.frame_bytes)
+        super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
 
     def _were_cut(self, count: int) -> None:
-        self._member.limit_hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)
+        self.backend.limiter.hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)
 
     def start(self) -> None:
         """Begin to serve; the member serves."""
@@ -59,15 +58,14 @@ class ApiSite(LimitedSite):
 
     async def listen(self, endpoint: str) -> Listener:
         """Open the API's port, with the TLS and the balancers of `[api]`. Raises CannotListenError or TlsFilesError."""
-        member = self._member
         balancers = Balancers(
             self.reactor,
             "api.proxy_protocol_from",
-            member.config.api.proxy_protocol_from,
-            member.limits.handshake_timeout_ms,
-            lambda: member.api_connections - self.connections_count,
+            self.backend.state.config.api.proxy_protocol_from,
+            self.backend.state.limits.handshake_timeout_ms,
+            lambda: self.backend.state.api_connections - self.connections_count,
         )
-        factory = secured(member.config.api.tls, self, self.reactor)
+        factory = secured(self.backend.state.config.api.tls, self, self.reactor)
         return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
@@ -82,10 +80,10 @@ class ApiSite(LimitedSite):
         """Count a connection in, if there is room for it."""
         host = channel.host
         count = self._connections.get(host, 0)
-        is_full = self.connections_count >= self._member.api_connections
-        if is_full or 0 < self._member.limits.api_connections_per_address <= count:
+        is_full = self.connections_count >= self.backend.state.api_connections
+        if is_full or 0 < self.backend.state.limits.api_connections_per_address <= count:
             limit = "api_connections" if is_full else "api_connections_per_address"
-            self._member.limit_hit(limit, host, "a connection is refused")
+            self.backend.limiter.hit(limit, host, "a connection is refused")
             return False
         self.connections_count += 1
         self._connections[host] = count + 1
@@ -105,6 +103,6 @@ class ApiSite(LimitedSite):
         else:
             error = errors.busy() if refusal is Refusal.BUSY else errors.value_too_large(self.value_limit_bytes)
         if refusal is Refusal.BODY_TOO_LARGE:
-            self._member.limit_hit("frame_bytes", channel.host, "an API request is refused")
+            self.backend.limiter.hit("frame_bytes", channel.host, "an API request is refused")
         self.requests[NO_OPERATION, error.code] += 1
         return error.status, error.code, json.dumps({"error": error.body}).encode() + b"\n"

@@ -11,7 +11,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.api import errors
-from znoded.server.front_end import FrontEnd
+from znoded.net.reactor_types import Reactor
+from znoded.server.subscribers import Subscribers
 from znoded.tree.tree import Tree
 
 log = Logger()
@@ -32,9 +33,9 @@ def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
 class Waiting:
     """Those that wait for something at one member."""
 
-    def __init__(self, member: FrontEnd, reactor: Any) -> None:
-        self._member = member
-        self._tree: Tree = member.tree
+    def __init__(self, tree: Tree, applied: Subscribers[[]], reactor: Reactor) -> None:
+        self._tree = tree
+        self._batches = applied
         self._reactor = reactor
         self._is_waking = False
         self._until: dict[Deferred[None], Callable[[], bool]] = {}
@@ -45,11 +46,11 @@ class Waiting:
 
     def start(self) -> None:
         """Begin to be woken by what is applied."""
-        self._member.delivery.applied = self._applied
+        self._batches.add(self._applied)
 
     def stop(self) -> None:
         """Sleep on."""
-        self._member.delivery.applied = None
+        self._batches.discard(self._applied)
 
     async def sleep(self, time_s: float) -> None:
         """Return after so long."""

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import io
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, BinaryIO
 
 import pyrage
 
-from znoded.backup.store import BackupError, Sink
+from znoded.backup.store import BackupError
+from znoded.input_files import read_text
 
 Read = Callable[[int], bytes]
-KEY_FILE_BYTES_MOST = 1 << 20
 
 
 class _File:
@@ -46,38 +47,57 @@ def recipients_of(keys: Sequence[str]) -> list[Any]:
         raise BackupError(f"backup.age_recipients has an invalid age public key ({error})") from error
 
 
-def encrypt(read: Read, sink: Sink, recipients: list[Any]) -> None:
-    """Encrypt all that `read` gives. Raises what `read` or the sink raise."""
-    _run(pyrage.encrypt_io, read, sink, recipients)
+class _Output(io.RawIOBase):
+    """What a call of pyrage writes, as a file to read. If the call fails, the file ends in that error."""
+
+    def __init__(self, call: Callable[..., None], read: Read, keys: list[Any]) -> None:
+        read_end, write_end = os.pipe()
+        self._pipe = io.FileIO(read_end)
+        self._error: BaseException | None = None
+
+        def pump() -> None:
+            with suppress(BrokenPipeError), open(write_end, "wb") as pipe:
+                try:
+                    _run(call, read, pipe, keys)
+                except BaseException as error:
+                    self._error = error
+
+        threading.Thread(target=pump, daemon=True).start()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        count = self._pipe.readinto(buffer)
+        if not count and self._error:
+            raise self._error
+        return count
+
+    def close(self) -> None:
+        self._pipe.close()
+        super().close()
+
+
+def encrypted(read: Read, recipients: list[Any]) -> BinaryIO:
+    """All that `read` gives, encrypted. Reading it raises what `read` raises. It has to be closed."""
+    return io.BufferedReader(_Output(pyrage.encrypt_io, read, recipients))
 
 
 @contextmanager
 def decrypting(read: Read, key_file: str) -> Iterator[Read]:
     """The block reads the plain text. Raises BackupError for a wrong key or changed bytes."""
-    identities = _identities(key_file)
-    read_end, write_end = os.pipe()
-    errors: list[Exception] = []
-
-    def pump() -> None:
-        with suppress(BrokenPipeError), open(write_end, "wb") as pipe:
-            try:
-                _run(pyrage.decrypt_io, read, pipe, identities)
-            except (pyrage.DecryptError, BackupError, OSError) as error:
-                errors.append(error)
-
-    threading.Thread(target=pump, daemon=True).start()
-    with open(read_end, "rb") as pipe:
+    with io.BufferedReader(_Output(pyrage.decrypt_io, read, _identities(key_file))) as plain:
 
         def read_plain(count: int) -> bytes:
-            data = pipe.read(count)
-            if len(data) < count and errors:
-                raise BackupError(f"cannot decrypt it with {key_file}: {errors[0]}") from errors[0]
-            return data
+            try:
+                return plain.read(count)
+            except (pyrage.DecryptError, BackupError, OSError) as error:
+                raise BackupError(f"cannot decrypt it with {key_file}: {error}") from error
 
         yield read_plain
 
 
-def _run(call: Callable[..., None], read: Read, sink: Sink, keys: list[Any]) -> None:
+def _run(call: Callable[..., None], read: Read, sink: BinaryIO, keys: list[Any]) -> None:
     reader, writer = _File(read), _File(sink.write)
     try:
         call(reader, writer, keys)
@@ -87,8 +107,10 @@ def _run(call: Callable[..., None], read: Read, sink: Sink, keys: list[Any]) -> 
 
 
 def _identities(key_file: str) -> list[Any]:
-    with open(key_file, encoding="utf-8-sig", errors="replace") as file:
-        lines = [line.strip() for line in file.read(KEY_FILE_BYTES_MOST).splitlines()]
+    try:
+        lines = [line.strip() for line in read_text(key_file, fallback="latin-1").splitlines()]
+    except OSError as error:
+        raise BackupError(f"{key_file} cannot be read: {error.strerror}") from error
     try:
         if keys := [pyrage.x25519.Identity.from_str(line) for line in lines if line and not line.startswith("#")]:
             return keys

@@ -1,4 +1,4 @@
-"""Backups in S3-compatible storage, by boto3. An upload needs no disk, and memory for one part."""
+"""Backups in S3-compatible storage, by boto3. An upload holds one part at a time in memory."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from typing import Any
+from typing import Any, BinaryIO
 
 import boto3
+from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from znoded.backup.store import BackupError, Sink, Source, is_of_cell
+from znoded.backup.store import BackupError, Source, is_of_cell
 
 #: S3 takes 10,000 parts of at least 5 MiB: this is enough for 160 GiB.
 PART_BYTES = 16 << 20
@@ -45,20 +46,16 @@ class S3Store:
             )
             return [item["Key"].removeprefix(self._prefix) for page in pages for item in page.get("Contents", ())]
 
-    @contextmanager
-    def writing(self, name: str) -> Iterator[Sink]:
+    def put(self, name: str, content: BinaryIO) -> None:
+        """Parts have one size, as Cloudflare R2 requires. No thread is made: an exit would join it."""
+        transfer = TransferConfig(
+            multipart_threshold=PART_BYTES,
+            multipart_chunksize=PART_BYTES,
+            use_threads=False,
+            preferred_transfer_client="classic",
+        )
         with self._errors(name):
-            upload = self._key(name)
-            upload["UploadId"] = self._client.create_multipart_upload(**upload)["UploadId"]
-            try:
-                parts = _Parts(self._client, upload)
-                yield parts
-                parts.send()
-                self._client.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts.sent})
-            except BaseException:
-                with suppress(BotoCoreError, ClientError):  # then `drop_unfinished` does it
-                    self._client.abort_multipart_upload(**upload)
-                raise
+            self._client.upload_fileobj(content, **self._key(name), Config=transfer)
 
     def open(self, name: str) -> tuple[Source, int]:
         with self._errors(name):
@@ -72,8 +69,10 @@ class S3Store:
     def drop_unfinished(self, cell: str) -> None:
         """Best effort: a key need not have the right to list uploads, and a bucket can have a rule for them."""
         with suppress(BotoCoreError, ClientError):
-            uploads = self._client.list_multipart_uploads(Bucket=self._bucket, Prefix=self._prefix).get("Uploads", ())
-            for upload in uploads:
+            pages = self._client.get_paginator("list_multipart_uploads").paginate(
+                Bucket=self._bucket, Prefix=self._prefix
+            )
+            for upload in [upload for page in pages for upload in page.get("Uploads", ())]:
                 name = upload["Key"].removeprefix(self._prefix)
                 if is_of_cell(name, cell):
                     self._client.abort_multipart_upload(**self._key(name), UploadId=upload["UploadId"])
@@ -81,9 +80,12 @@ class S3Store:
     @cached_property
     def _client(self) -> Any:
         try:
-            return boto3.Session().client("s3", endpoint_url=self._endpoint, region_name=self._region, config=_CLIENT)
+            client = boto3.Session().client("s3", endpoint_url=self._endpoint, region_name=self._region, config=_CLIENT)
         except ValueError as error:
             raise BackupError(f"{self.place_of('')}: {error}") from error
+        for operation in ("PutObject", "UploadPart"):
+            client.meta.events.register(f"before-parameter-build.s3.{operation}", _add_md5)
+        return client
 
     def _key(self, name: str) -> dict[str, str]:
         return {"Bucket": self._bucket, "Key": self._prefix + name}
@@ -96,23 +98,11 @@ class S3Store:
             raise BackupError(f"{self.place_of(name)}: {' '.join(str(error).split())}") from error
 
 
-class _Parts:
-    def __init__(self, client: Any, upload: dict[str, str]) -> None:
-        self.sent: list[dict[str, object]] = []
-        self._client, self._upload = client, upload
-        self._part = bytearray()
-
-    def write(self, data: bytes) -> int:
-        if len(self._part) >= PART_BYTES:
-            self.send()
-        self._part += data
-        return len(data)
-
-    def send(self) -> None:
-        part, self._part, number = bytes(self._part), bytearray(), len(self.sent) + 1
-        checksum = base64.b64encode(hashlib.md5(part, usedforsecurity=False).digest()).decode()
-        answer = self._client.upload_part(**self._upload, PartNumber=number, Body=part, ContentMD5=checksum)
-        self.sent.append({"PartNumber": number, "ETag": answer["ETag"]})
+def _add_md5(params: dict[str, Any], **_context: object) -> None:
+    """The store checks it, and a bucket with Object Lock takes no upload without a checksum."""
+    body = params["Body"]
+    params["ContentMD5"] = base64.b64encode(hashlib.md5(body.read(), usedforsecurity=False).digest()).decode()
+    body.seek(0)
 
 
 class _Download:

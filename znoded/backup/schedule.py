@@ -7,21 +7,22 @@ cell's backups alone: a cell that was started empty by mistake must not rotate o
 from __future__ import annotations
 
 import io
+import threading
 import time
 from collections.abc import Callable
 from contextlib import closing
-from shutil import copyfileobj
-from typing import Any
+from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
+from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
-from znoded.backup.store import CELL_DIGITS, BackupError, Sink, Store, Stored, backups_among
+from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
 from znoded.config.schema import BackupConfig
-from znoded.server.backups import Backups
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica
@@ -29,6 +30,7 @@ from znoded.zab_raft.replica.replica import Replica
 CHECK_S = 0.5
 #: The pause after a failure doubles from the first to the last.
 RETRY_FIRST_S, RETRY_LAST_S = 2.0, 300.0
+_STOPPING = "the member is stopping"
 
 log = Logger()
 
@@ -36,24 +38,27 @@ log = Logger()
 class Schedule:
     """Raises BackupError if a library or a key is missing, so that the member does not start without its backups."""
 
-    def __init__(self, config: BackupConfig, backups: Backups, replica: Replica, reactor: Any) -> None:
+    def __init__(self, config: BackupConfig, backups: Backups, replica: Replica, reactor: Reactor) -> None:
         self._config, self._backups, self._replica, self._reactor = config, backups, replica, reactor
         self._store: Store = open_store(config.destination, config.s3_endpoint, config.s3_region)
-        self._write = _writer(config)
+        self._encode = _encoder(config)
         self._checks = LoopingCall(self._check)
         self._checks.clock = reactor
         self._due_s = 0.0
         self._retry_s = RETRY_FIRST_S
         self._term = 0
         self._running: Deferred[None] | None = None
+        self._store_call: Deferred[Any] | None = None
 
     def start(self) -> None:
         self._checks.start(CHECK_S, now=False)
 
     async def stop(self) -> None:
-        """Give up a backup that is under way, and wait until it has let go of the checkpoint."""
+        """Give up a backup that is under way. Waits until it has let go of the checkpoint, but never for the store."""
         if self._checks.running:
             self._checks.stop()
+        if self._store_call is not None and not self._store_call.called:
+            self._store_call.errback(BackupError(_STOPPING))
         if self._running is not None:
             await self._running
 
@@ -95,8 +100,8 @@ class Schedule:
         self._backups.done(f"written to {self._store.place_of(name)}")
 
     def _upload(self, archive: ArchiveWriter, name: str) -> None:
-        with self._store.writing(name) as sink:
-            self._write(io.BufferedReader(_ArchiveStream(archive, lambda: self._checks.running)), sink)
+        with self._encode(io.BufferedReader(_ArchiveStream(archive))) as content:
+            self._store.put(name, content)
 
     def _clean_up(self, cell: str, older: list[Stored]) -> None:
         """Only after a new backup is whole."""
@@ -105,35 +110,51 @@ class Schedule:
         self._store.drop_unfinished(cell)
 
     def _in_thread(self, call: Callable[..., Any], *arguments: object) -> Deferred[Any]:
-        return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), call, *arguments)
+        """Not in the reactor's pool, whose threads an exit waits for: a store may hang for any time."""
+        if not self._checks.running:
+            raise BackupError(_STOPPING)
+        result: Deferred[Any] = Deferred()
+        self._store_call = result
+
+        def finish(outcome: object) -> None:
+            if not result.called:
+                result.errback(outcome) if isinstance(outcome, Failure) else result.callback(outcome)
+
+        def work() -> None:
+            try:
+                outcome = call(*arguments)
+            except BaseException:
+                outcome = Failure()
+            self._reactor.callFromThread(finish, outcome)
+
+        threading.Thread(target=work, name="backup store", daemon=True).start()
+        return result
 
 
 def check_backup_config(config: BackupConfig) -> None:
     """Raises the BackupError that would stop a member at its start. Contacts nothing."""
     open_store(config.destination, config.s3_endpoint, config.s3_region)
-    _writer(config)
+    _encoder(config)
 
 
-def _writer(config: BackupConfig) -> Callable[[io.BufferedReader, Sink], None]:
+def _encoder(config: BackupConfig) -> Callable[[BinaryIO], BinaryIO]:
     if not config.age_recipients:
-        return copyfileobj
+        return lambda plain: plain
     with extra_needed("backup.age_recipients"):
         from znoded.backup import age
     recipients = age.recipients_of(config.age_recipients)
-    return lambda source, sink: age.encrypt(source.read, sink, recipients)
+    return lambda plain: age.encrypted(plain.read, recipients)
 
 
 class _ArchiveStream(io.RawIOBase):
-    def __init__(self, archive: ArchiveWriter, goes_on: Callable[[], bool]) -> None:
-        self._archive, self._goes_on = archive, goes_on
+    def __init__(self, archive: ArchiveWriter) -> None:
+        self._archive = archive
         self._piece = memoryview(b"")
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        if not self._goes_on():
-            raise BackupError("the member is stopping")
         piece = self._piece or memoryview(self._archive.next())
         count = min(len(buffer), len(piece))
         buffer[:count], self._piece = piece[:count], piece[count:]

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import NamedTuple, Protocol
+from shutil import copyfileobj
+from typing import BinaryIO, NamedTuple, Protocol
 
 from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, Files
 
@@ -19,10 +20,6 @@ CELL_DIGITS = 8
 
 class BackupError(Exception):
     """A backup cannot be stored or read. The message names the cause."""
-
-
-class Sink(Protocol):
-    def write(self, data: bytes, /) -> int: ...
 
 
 class Source(Protocol):
@@ -64,8 +61,8 @@ class Store(Protocol):
     def names(self) -> list[str]:
         """Of all that is there."""
 
-    def writing(self, name: str) -> AbstractContextManager[Sink]:
-        """The name appears, whole and durable, if and when the block succeeds."""
+    def put(self, name: str, content: BinaryIO) -> None:
+        """The name appears, whole and durable, if and when this returns. Also raises what reading `content` does."""
 
     def open(self, name: str) -> tuple[Source, int]:
         """A backup and its size in bytes."""
@@ -92,13 +89,12 @@ class DirectoryStore:
     def names(self) -> list[str]:
         return os.listdir(self._path) if os.path.lexists(self._path) else []
 
-    @contextmanager
-    def writing(self, name: str) -> Iterator[Sink]:
+    def put(self, name: str, content: BinaryIO) -> None:
         os.makedirs(self._path, DIRECTORY_MODE, exist_ok=True)
         partial = self.place_of(name + _PARTIAL)
         try:
             with open(partial, "wb", opener=lambda path, flags: os.open(path, flags, FILE_MODE)) as file:
-                yield file
+                copyfileobj(content, file)
                 file.flush()
                 os.fsync(file.fileno())
             os.replace(partial, self.place_of(name))

@@ -35,7 +35,11 @@ def acl(
     paths = [znode.path for znode, _ in walk] if recursive else [path]
     expected = -1 if version is None else version
     done = write_each(
-        tree.connection, "setting ACLs", paths[::-1], lambda each: tree.client.set_acls_async(each, new, expected)
+        tree,
+        "setting ACLs",
+        paths[::-1],
+        lambda each: tree.client.set_acls_async(each, new, expected),
+        may_repeat=recursive,
     )
     if as_json:
         print_json({"changed": done})

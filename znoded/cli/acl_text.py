@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
@@ -14,6 +15,9 @@ from znoded.cli.output import printable
 
 _BITS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 SHA1_BYTES = 20
+#: A comma between permissions and a scheme, or at the end. Those in an x509 subject have an `=` behind them.
+_SEPARATOR = re.compile(r"(:[cdrwa]*)\s*,\s*(?=[\w-]+:|\Z)")
+_NEXT_ENTRY = re.compile(r",\s*[\w-]+:|[;\s](world|auth|digest|ip|sasl|x509):")
 
 
 def entry_text(entry: Any) -> str:
@@ -31,6 +35,12 @@ def parse_entry(text: str) -> Any:
     return ACL(sum(_BITS[letter] for letter in set(letters)), Id(scheme, name))
 
 
+def parse_entries(texts: Iterable[str]) -> list[Any]:
+    """Each text is one entry or, as in zkCli, several with commas between them. Raises ValueError."""
+    lists = (_SEPARATOR.sub("\\1\0", text.strip()).removesuffix("\0") for text in texts)
+    return [parse_entry(part) for text in lists for part in text.split("\0")]
+
+
 def lacks_hash(entry: Any) -> bool:
     """Whether a digest entry has something else in place of the hash, so that no password matches it."""
     if entry.id.scheme != "digest":
@@ -43,11 +53,16 @@ def lacks_hash(entry: Any) -> bool:
 def parse_arguments(texts: Iterable[str]) -> list[Any]:
     """The entries of a command line. Raises ClickException."""
     try:
-        entries = [parse_entry(text) for text in texts]
+        entries = parse_entries(texts)
     except ValueError as error:
         raise click.ClickException(str(error)) from error
-    if any(entry.id.scheme in ("world", "ip", "auth") and "," in entry.id.id for entry in entries):
-        raise click.ClickException("give each ACL entry as an argument of its own, without commas between them")
+    for entry in entries:
+        scheme, name = entry.id
+        if _NEXT_ENTRY.search(f"{name}:") or (scheme in ("world", "ip", "auth") and "," in name):
+            raise click.ClickException(
+                f"'{entry_text(entry)}' looks like several ACL entries: each is SCHEME:ID:PERMISSIONS with letters "
+                "from cdrwa, and commas separate them"
+            )
     if any(map(lacks_hash, entries)):
         raise click.ClickException(
             "a digest entry needs the password's hash; use auth::PERMISSIONS with --auth digest:USER:PASSWORD"

@@ -17,10 +17,9 @@ from urllib.parse import urlsplit
 import click
 from click.core import ParameterSource
 
-from znoded.access.kerberos import KerberosFailure, negotiate_header
-from znoded.access.operator import TOKEN_FILE, read_token
 from znoded.cli.admin_tls import admin_context, admin_tls_options
-from znoded.config.kerberos import NEEDS_EXTRA, has_library
+from znoded.cli.operator_token import operator_token
+from znoded.cli.output import address_text
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 URL_VARIABLE = "ZNODED_ADMIN"
@@ -60,6 +59,13 @@ class AdminClient:
         self._headers = {} if authorization is None else {"Authorization": authorization}
         self.url = f"{parts.scheme}://{parts.netloc}{self._prefix}"
 
+    def at_host(self, host: str) -> AdminClient:
+        """The same scheme and port at another host. A login goes there only over TLS, a token never."""
+        scheme, authorization = self.url.partition(":")[0], self._headers.get("Authorization", "Bearer")
+        is_sent = scheme == "https" and not authorization.startswith("Bearer")
+        address = address_text(host, self._port or (443 if scheme == "https" else 80))
+        return AdminClient(f"{scheme}://{address}", authorization if is_sent else None)
+
     @contextmanager
     def open(
         self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S
@@ -71,6 +77,8 @@ class AdminClient:
         content = None if body is None else json.dumps(body).encode()
         headers = self._headers if content is None else {**self._headers, "Content-Type": "application/json"}
         if headers.get("Authorization") == NEGOTIATE:
+            from znoded.access.kerberos import KerberosFailure, negotiate_header
+
             try:
                 headers = {**headers, "Authorization": negotiate_header(self.host)}
             except KerberosFailure as failure:
@@ -106,6 +114,10 @@ class AdminClient:
         hint = f"{self._flag} names the URL of a member's admin listener"
         if isinstance(error, ssl.SSLCertVerificationError):
             hint += f", and {self._flag}-ca the CA of its certificate"
+        elif "WRONG_VERSION" in str(error):
+            hint = f"this listener does not use TLS: give {self._flag} a URL with http://"
+        elif self.url.startswith("http:") and isinstance(error, ConnectionResetError | http.client.BadStatusLine):
+            hint += ", with https:// if it uses TLS"
         elif isinstance(error, ssl.SSLError):
             hint += f", and {self._flag}-cert a client certificate if it requires one"
         return AdminError(f"{self.url}{route} does not answer: {why}; {hint}")
@@ -165,32 +177,19 @@ def admin_options(command: Callable[..., int | None]) -> Callable[..., int | Non
 def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
     """The Authorization header for the values of `--auth` and `--data-dir`."""
     if data_dir is not None:
-        return "Bearer " + _token(data_dir)
+        return "Bearer " + operator_token(data_dir)
     if auth is None:
         return None
     if auth == "kerberos":
+        from znoded.config.kerberos import NEEDS_EXTRA, has_library  # it loads Twisted
+
         if not has_library():
             raise click.ClickException(NEEDS_EXTRA)
         return NEGOTIATE
-    scheme, _, user_password = auth.partition(":")
+    scheme, _, user_password = auth.rstrip("\r\n").partition(":")
     if scheme not in ("digest", "sasl") or ":" not in user_password:
         raise click.BadParameter("expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos", param_hint="--auth")
     return "Basic " + base64.b64encode(os.fsencode(user_password)).decode()
-
-
-def _token(data_dir: str) -> str:
-    path = os.path.join(data_dir, TOKEN_FILE)
-    try:
-        token = read_token(data_dir)
-    except PermissionError as error:
-        raise click.ClickException(f"cannot read {path}: run this as the user that runs the member") from error
-    except OSError as error:
-        raise click.ClickException(
-            f"cannot read {path}: {error.strerror}; --data-dir names the data directory of the running member"
-        ) from error
-    if not token:
-        raise click.ClickException(f"{path} holds no token: delete it and restart the member")
-    return token.decode()
 
 
 def _error_in(response: http.client.HTTPResponse) -> tuple[str, str]:

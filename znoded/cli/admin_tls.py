@@ -10,10 +10,11 @@ from typing import Any
 import click
 
 PASSWORD_VARIABLE = "ZNODED_ADMIN_KEY_PASSWORD"
+CA_PASSWORD_VARIABLE = "ZNODED_ADMIN_CA_PASSWORD"
 _OPTIONS = {
     "key": "The private key of that certificate, if it has a file of its own.",
-    "cert": "A client certificate for the admin listener, as PEM.",
-    "ca": "The CAs to trust for an https admin listener, as PEM.  [default: the system's]",
+    "cert": "A client certificate for the admin listener: PEM, PKCS12 or JKS.",
+    "ca": "The CAs to trust for an https admin listener: PEM, PKCS12 or JKS.  [default: the system's]",
 }
 
 
@@ -44,6 +45,9 @@ def _keep(context: click.Context, parameter: click.Parameter, value: str | None)
 
 def admin_context(side: str = "admin") -> ssl.SSLContext:
     """The TLS side of the running command, by its options or the environment. Raises ClickException."""
+    from znoded.cli.tls_files import client_context  # it loads cryptography, which most commands do not need
+    from znoded.net.key_stores import TlsFilesError
+
     running = click.get_current_context(silent=True)
     given = running.meta if running else {}
     key, certificate, ca = (
@@ -56,18 +60,12 @@ def admin_context(side: str = "admin") -> ssl.SSLContext:
     ca, ca_flag = (own_ca, f"--{side}-ca") if own_ca else (ca, "--admin-ca")
     if key and not certificate:
         raise click.UsageError(f"{flag}-key needs {flag}-cert")
+    password = os.environ.get(PASSWORD_VARIABLE, "")
+    ca_password = os.environ.get(CA_PASSWORD_VARIABLE) or (password if ca == certificate else "")
     try:
-        context = ssl.create_default_context(cafile=ca)
-    except OSError as error:
-        raise click.ClickException(f"{ca_flag}: {ca} is not a readable PEM file of certificates: {error}") from error
-    # As Java and the members do: private CAs often lack extensions that Python 3.13 demands.
-    context.verify_flags = (context.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
-    try:
-        if certificate:
-            context.load_cert_chain(certificate, key, os.environ.get(PASSWORD_VARIABLE, ""))
-    except (OSError, ValueError) as error:
-        raise click.ClickException(
-            f"{flag}-cert: cannot use {certificate} with the key in {key or certificate}: {error}; both must be PEM, "
-            f"and an encrypted key needs {PASSWORD_VARIABLE}"
-        ) from error
-    return context
+        return client_context(ca, ca_password, certificate, key, password)
+    except TlsFilesError as error:
+        is_ca = ca is not None and str(error).startswith(ca)
+        option, variable = (ca_flag, CA_PASSWORD_VARIABLE) if is_ca else (f"{flag}-cert", PASSWORD_VARIABLE)
+        advice = f"; {variable} gives the password" if "password" in str(error) else ""
+        raise click.ClickException(f"{option}: {error}{advice}") from error

@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 import os
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
 import click
@@ -14,9 +15,11 @@ import click
 from znoded.backup.extras import S3, extra_needed, open_store
 from znoded.backup.store import BackupError, Source, Store, backups_among
 from znoded.cli.progress import byte_progress
-from znoded.zab_raft.replica.archive import ArchiveReader
+from znoded.zab_raft.replica.archive import ArchiveDamaged, ArchiveReader
 
 Command = TypeVar("Command", bound=Callable[..., Any])
+#: How many older backups are read in search of a good one.
+MAX_OLDER_BACKUPS = 5
 _AGE_MAGIC = b"age-encryption.org/"
 
 
@@ -42,20 +45,53 @@ def is_data_directory(place: str) -> bool:
 
 @contextmanager
 def open_archive(source: BackupSource, verb: str) -> Iterator[tuple[str, ArchiveReader]]:
-    """The archive and its place, with a progress bar. Raises BackupError, ArchiveDamaged or OSError."""
+    """The archive and its place, with a progress bar. Raises BackupError, ArchiveDamaged or OSError.
+
+    The error for a damaged scheduled backup names it, and the last good one beside it.
+    """
+    place, stream, size_bytes = _open(source)
+    try:
+        with _reader(stream, size_bytes, source.identity, verb) as archive:
+            yield place, archive
+    except ArchiveDamaged as error:
+        which = "" if source.place in (place, "-") else f"has a newest backup, {place}, that "
+        raise ArchiveDamaged(f"{which}{error}{_last_good(source, place)}") from error
+    except BackupError as error:
+        which = "" if source.place in (place, "-") else f"{place}: "
+        raise BackupError(f"{which}{error}{_last_good(source, place)}") from error
+
+
+def _last_good(source: BackupSource, place: str) -> str:
+    """A clause that names the newest older backup of the same cluster whose checksum matches; else empty."""
+    folder, name = os.path.split(place)
+    for damaged in backups_among([name]):
+        with suppress(BackupError, OSError):
+            store = open_store(folder or ".", source.s3_endpoint)
+            older = [each for each in backups_among(store.names()) if each.cell == damaged.cell and each < damaged]
+            for backup in reversed(older[-MAX_OLDER_BACKUPS:]):
+                with (
+                    suppress(ArchiveDamaged, BackupError, OSError),
+                    _reader(*store.open(backup.name), source.identity, "check an older backup") as archive,
+                ):
+                    deque(archive.chunks(), maxlen=0)
+                    return f"; the last good backup is {store.place_of(backup.name)}"
+    return ""
+
+
+@contextmanager
+def _reader(stream: Source, size_bytes: int | None, identity: str | None, verb: str) -> Iterator[ArchiveReader]:
     with ExitStack() as held:
-        place, stream, size_bytes = _open(source)
         held.enter_context(closing(stream))
         advance = held.enter_context(byte_progress(verb, size_bytes))
         file = io.BufferedReader(_Counted(stream, advance))
         read: Callable[[int], bytes] = file.read
         if file.peek().startswith(_AGE_MAGIC):
-            if source.identity is None:
+            if identity is None:
                 raise BackupError("it is encrypted; name the age key file with --identity")
             with extra_needed("an encrypted backup"):
                 from znoded.backup.age import decrypting
-            read = held.enter_context(decrypting(read, source.identity))
-        yield place, ArchiveReader(read)
+            read = held.enter_context(decrypting(read, identity))
+        yield ArchiveReader(read)
 
 
 def _open(source: BackupSource) -> tuple[str, Source, int | None]:

@@ -16,7 +16,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from znoded.cli.seconds import Days
 from znoded.config.addresses import is_ip_address
+from znoded.input_files import read_pem_or_der
 
 CA = "ca"
 CA_DAYS = 3650
@@ -49,9 +51,7 @@ class Pair(NamedTuple):
     help="The peer host of member 1, 2 and so on. Join further names of one member with +, as in zk1+10.0.0.1.",
 )
 @click.option("--clients", metavar="NAME,...", default="client,admin", show_default=True, help="Client certificates.")
-@click.option(
-    "--days", type=click.IntRange(1, CA_DAYS), default=365, show_default=True, help="How long they are valid."
-)
+@click.option("--days", type=Days(1, CA_DAYS), default=365, show_default=True, help="How long they are valid.")
 def certs(directory: Path, hosts: str, clients: str, days: int) -> None:
     """Make a CA and the member and client certificates for a trial cluster.
 
@@ -128,9 +128,9 @@ def _read(directory: Path, name: str) -> Pair | None:
     if not certificate.exists() and not key.exists():
         return None
     try:
-        private = serialization.load_pem_private_key(key.read_bytes(), None)
+        private = serialization.load_pem_private_key(read_pem_or_der(str(key)), None)
         if isinstance(private, ec.EllipticCurvePrivateKey):
-            return Pair(x509.load_pem_x509_certificate(certificate.read_bytes()), private)
+            return Pair(x509.load_pem_x509_certificate(read_pem_or_der(str(certificate))), private)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         pass
     raise click.ClickException(f"{certificate} and {key} were not made by `znoded certs`; use another directory")

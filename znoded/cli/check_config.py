@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import click
 
+from znoded.access import viewer
 from znoded.access.tls import settings_of
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
@@ -14,12 +15,13 @@ from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, pars
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
 from znoded.config.loading import read_toml
+from znoded.config.protections import protection_warnings
 from znoded.config.proxy_file import parse_proxy
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
-from znoded.net.tls import TlsFilesError, make_context
+from znoded.net.tls import TlsFilesError, make_contexts
 
 
 @click.command("check-config")
@@ -38,14 +40,14 @@ def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple
     try:
         config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else _load_toml(file, overrides)
         for table in filter(None, (*config.tls_tables.values(), *(cell.tls for cell in config.proxy.cells.values()))):
-            make_context(settings_of(table))
+            make_contexts(settings_of(table))
         if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
     except (BackupError, ConfigError, TlsFilesError) as error:
         raise click.ClickException(_printable(str(error))) from error
     if convert and config.is_proxy:
         raise click.ClickException("--to-toml is for members: a proxy inherits the keys that the output would omit")
-    for note in notes if config.is_proxy else notes + data_warnings(config):
+    for note in (*notes, *protection_warnings(config), *([] if config.is_proxy else data_warnings(config))):
         click.echo(_printable(note), err=convert)
     for line in [to_toml(config).rstrip()] if convert else [*_summary(config), f"{file} is a usable configuration."]:
         click.echo(_printable(line))
@@ -140,24 +142,25 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
     if key.startswith("proxy.cells."):
         config = cell_config(config, key.split(".")[2])
     name, is_tls_port = key.partition(".")[0], key.startswith("client.tls")
-    table = config.tls_tables.get("cell" if name == "proxy" else name)
+    table = config.tls_tables.get("cluster" if name == "proxy" else name)
     if name == "client" and not is_tls_port and table and not table.port_unification:
         table = None
     is_mixed = table is not None and table.port_unification and not is_tls_port
     transport = "TLS or unencrypted" if is_mixed else "TLS" if table or endpoint.startswith("ssl:") else "unencrypted"
     needs_certificate = table is not None and table.asks_for == "need" and not is_mixed
-    holder = {"cell": "member", "proxy": "proxy"}.get(name, "client")
+    holder = {"cluster": "member", "proxy": "proxy"}.get(name, "client")
     proofs = [f"{holder} certificate required"] if needs_certificate else []
     if table and table.asks_for != "none" and (table.crl or table.crl_distribution_points):
         transport += ", revocation checked"
-    if name in ("cell", "proxy"):
+    if name in ("cluster", "proxy"):
         secret = config.cell.secret_file or config.cell.secret or (name == "proxy" and config.proxy.secret_file)
         proofs += ["shared secret required"] if secret else []
-        return "peers" if name == "cell" else "proxies", f"{transport}; {', '.join(proofs) or 'NO authentication'}"
+        return "peers" if name == "cluster" else "proxies", f"{transport}; {', '.join(proofs) or 'NO authentication'}"
     if name == "admin" and config.admin.require:
         proofs.append(f"login required ({' or '.join(config.admin.require)})")
     if name not in ("client", "api"):
-        return name, f"{transport}; {', '.join(proofs) or 'NO authentication to read status and metrics'}"
+        status = ", ".join(proofs) or "NO authentication to read status and metrics"
+        return name, f"{transport}; {status}{_protection_of_znodes(config) if name == 'admin' else ''}"
     users = len(config.auth.sasl_users)
     offered = "HTTP Basic" if name == "api" else f"digest{f', {users} SASL DIGEST-MD5 user(s)' if users else ''}"
     offered += ", Kerberos" if name == "client" and config.auth.kerberos else ""
@@ -165,3 +168,10 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
     acls = "ACLs are NOT checked" if config.auth.skip_acl else "ACLs apply"
     served = "API" if name == "api" else "TLS clients" if is_tls_port else "clients"
     return served, f"{transport}; {', '.join(proofs) or f'login optional ({offered})'}; {acls}"
+
+
+def _protection_of_znodes(config: Config) -> str:
+    """What the admin routes take over from the client ports."""
+    needs = ["a client certificate"] if viewer.needs_certificate(config.client, None) else []
+    needs += ["a login"] if config.auth.require and {"sasl", "x509"}.issuperset(config.auth.require) else []
+    return f"; znodes only with {' and '.join(needs)}" if needs else ""

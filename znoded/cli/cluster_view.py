@@ -13,7 +13,10 @@ from typing import Any
 import click
 
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags, admin_client, is_admin_given
-from znoded.cli.zk_client import Command, Connection, address_text, connection_options
+from znoded.cli.diagnosis import diagnosis
+from znoded.cli.kazoo_handler import CLOSED
+from znoded.cli.output import address_text
+from znoded.cli.zk_client import Command, Connection, connection_options
 from znoded.config.addresses import is_wildcard, split_address
 
 WORD_TIMEOUT_S = 3.0
@@ -44,6 +47,9 @@ class MemberView:
     figures: dict[str, str] = field(default_factory=dict)
     #: The server that was asked is a proxy, and so no member.
     is_proxy: bool = False
+    #: What would leave that proxy without an upstream.
+    warning: str = ""
+    peer_host: str = ""
 
     @property
     def name(self) -> str:
@@ -67,6 +73,7 @@ class ProxyView:
     connections: int
     lag_ms: int
     version: str
+    warning: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +95,8 @@ class ClusterView:
     members: list[MemberView]
     term: int | None = None
     is_changing: bool = False
+    #: The number of the member whose admin listener was asked.
+    asked: int | None = None
 
     @property
     def leader(self) -> MemberView | None:
@@ -104,6 +113,15 @@ class ClusterView:
         """How many more voters may fail before the quorum is lost; negative if it is lost."""
         voters = [each for each in self.members if each.is_voter]
         return sum(not each.problem for each in voters) - (len(voters) // 2 + 1)
+
+    @property
+    def failures_tolerated(self) -> int | None:
+        """As `spare_voters`, but not below 0. With `--hosts` alone it is what the leader reports, if it does."""
+        leader = self.leader
+        if self.term is not None:
+            return max(self.spare_voters, 0) if leader else 0
+        voters, synced = (leader.count(key) if leader else None for key in ("quorum_size", "synced_followers"))
+        return None if voters is None or synced is None else max(synced - voters // 2, 0)
 
 
 def _quick(connection: Connection) -> Connection:
@@ -134,12 +152,39 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
             raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
     with ThreadPoolExecutor(len(view.members)) as pool:
         list(pool.map(lambda member: _ask(connection, member), [each for each in view.members if not each.figures]))
+    _estimate_lags(view)
+    return view
+
+
+def _estimate_lags(view: ClusterView) -> None:
     newest = view.leader and view.leader.count("zxid")
     for member in view.members:
         zxid = member.count("zxid")
         if member.lag_entries is None and newest and zxid is not None and zxid >> 32 == newest >> 32:
             member.lag_entries = max(newest - zxid, 0)
-    return view
+
+
+def complete(view: ClusterView, connection: Connection, admin: AdminClient) -> None:
+    """Get the metrics of members whose client port gave none, as on a secured cluster.
+
+    It tries the servers of `--hosts`, then admin listeners: the given one, and its port at the other members' hosts.
+    """
+    missing = {each.number: each for each in view.members if each.number is not None and not each.figures and each.mode}
+    for address in connection.addresses if missing and connection.hosts else ():
+        with suppress(OSError):
+            number = re.search(r"^serverId=(\d+)$", _quick(connection).word(address, b"conf"), re.MULTILINE)
+            if number and (member := missing.get(int(number[1]))):
+                member.address = address
+                _ask(connection, member)
+    for member in (each for each in missing.values() if not each.figures):
+        with suppress(click.ClickException, KeyError, TypeError, AttributeError):
+            own = admin if member.number == view.asked else admin.at_host(member.peer_host)
+            if own.json("GET", "/members", timeout_s=WORD_TIMEOUT_S)["member"] == member.number:
+                found = _single(own)
+                member.figures, member.release, member.note = found.figures, found.release, ""
+                member.address = member.address or found.address
+                member.problem = member.problem or found.problem
+    _estimate_lags(view)
 
 
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
@@ -151,7 +196,15 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
             raise
         return []  # an older release
     return [
-        ProxyView(each["name"], each["address"], _upstream(each), each["connections"], each["lag_ms"], each["version"])
+        ProxyView(
+            each["name"],
+            each["address"],
+            _upstream(each),
+            each["connections"],
+            each["lag_ms"],
+            each["version"],
+            each.get("warning", ""),
+        )
         for each in listed
     ]
 
@@ -202,22 +255,26 @@ def _membership(admin: AdminClient) -> ClusterView:
             each["phase"] == "voter",
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
+            peer_host=split_address(each["peer"])[0].strip("[]") if each["peer"] else "",
         )
         for each in answer["members"]
     ]
-    return ClusterView(members, answer["term"], any(each["phase"] != each["role"] for each in answer["members"]))
+    is_changing = any(each["phase"] != each["role"] for each in answer["members"])
+    return ClusterView(members, answer["term"], is_changing, answer["member"])
 
 
 def _proxy(admin: AdminClient) -> MemberView:
     view, own = _single(admin), admin.json("GET", "/proxies")["proxy"]
     view.figures |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
+    view.warning = own.get("warning", "")
     view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
     return view
 
 
 def _single(admin: AdminClient) -> MemberView:
     monitor, server = admin.json("GET", "/commands/monitor"), admin.json("GET", "/commands/srvr")
-    port = admin.json("GET", "/commands/conf").get("client_port", -1)
+    settings = admin.json("GET", "/commands/conf")
+    port = next((each for key in ("client_port", "secureClientPort") if (each := settings.get(key, -1)) > 0), -1)
     figures = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
     problem = monitor["error"] or _problem_in(figures)
     address = (admin.host, port) if port > 0 else None
@@ -246,7 +303,9 @@ def _ask(connection: Connection, member: MemberView) -> None:
     except OSError as error:
         member.note = f"client port: {error.strerror or error}"
     else:
-        member.note = "" if member.figures else "client port: not serving requests"
+        member.note = (
+            "" if member.figures else f"client port: {diagnosis(member.address, CLOSED, connection.tls_context)}"
+        )
     if member.number is None:
         member.mode = member.figures.get("server_state", "")
         member.is_voter = member.mode != "observer" and not member.is_proxy

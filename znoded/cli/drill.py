@@ -19,13 +19,23 @@ from click.core import ParameterSource
 from znoded.cli.admin_client import AdminClient, AdminError, is_admin_given
 from znoded.cli.cluster_view import ClusterView, MemberView, cluster_options, figures_of, look, required
 from znoded.cli.drill_clients import DrillClient, longest_gap_s
-from znoded.cli.output import Coloured, counted, json_option, print_json, print_line, print_table, session_text, warn
+from znoded.cli.output import (
+    Coloured,
+    address_text,
+    counted,
+    json_option,
+    print_json,
+    print_line,
+    print_table,
+    session_text,
+    warn,
+)
 from znoded.cli.probe import run_probe
 from znoded.cli.seconds import Seconds
 from znoded.cli.status import TRANSFER_TIMEOUT_S
 from znoded.cli.tree_reader import LiveTree, Walk, child_path
 from znoded.cli.writing import write_each
-from znoded.cli.zk_client import ERRORS, Connection, about, address_text, checked_path
+from znoded.cli.zk_client import ERRORS, Connection, about, checked_path
 
 WARM_UP_S = 0.5
 #: Watched beyond one session timeout: a new leader gives each session a full one, and expires at the next tick.
@@ -174,7 +184,9 @@ def _require_same_cluster(admin: AdminClient, session_id: int) -> None:
 def _remove(connection: Connection, client: Any, root: str) -> None:
     with suppress(click.ClickException, *ERRORS):
         paths = [znode.path for znode, _ in Walk(LiveTree(connection, client), root)][::-1]
-        if write_each(connection, "cleaning up", paths, client.delete_async, missing_is_done=True) == len(paths):
+        if write_each(
+            LiveTree(connection, client), "cleaning up", paths, client.delete_async, missing_is_done=True
+        ) == len(paths):
             return
     warn(f"cleanup failed; remove the drill's znodes with: znoded rm -r {root}")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -12,16 +11,15 @@ from contextlib import contextmanager, suppress
 from typing import TextIO
 
 import click
+from kazoo.exceptions import NoAuthError
 
 from znoded.cli.acl_text import entry_text, lacks_hash
 from znoded.cli.dump_format import FORMAT, VERSION
 from znoded.cli.output import json_option, printable, value_fields, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.tree_reader import TreeReader, Walk, Znode, reader_options
-from znoded.cli.zk_client import path_argument
+from znoded.cli.zk_client import RequestFailed, path_argument
 from znoded.jute.stat import Stat
-
-_NUMBERED = re.compile(r"[0-9]{10}\Z")
 
 
 @click.command()
@@ -35,16 +33,16 @@ def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bo
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
     with _opened(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
         start = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(path)}, "znodes": [\n'
-        for znode, names in Walk(tree, path, full=True, system=False):
+        for znode, _ in Walk(tree, path, full=True, system=False):
             if znode.stat is not None:
-                file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, names, not no_acl))}")
+                file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, not no_acl))}")
                 start = ",\n"
                 advance(1)
             elif skip_denied and znode.path != path:
                 warn(f"{znode.path}: permission denied; left out with its children")
             else:
                 advice = "--auth gives an identity, --skip-denied leaves it out"
-                raise click.ClickException(f"{printable(znode.path)}: permission denied by an ACL; {advice}")
+                raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
         file.write("\n]}\n")
 
 
@@ -53,7 +51,7 @@ def created_count(stat: Stat) -> int:
     return (stat.cversion + stat.num_children) % (1 << 32) // 2
 
 
-def _fields(znode: Znode, stat: Stat, names: list[str], with_acl: bool) -> dict[str, object]:
+def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:
     fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
     if with_acl:
         if any(map(lacks_hash, znode.acl)):
@@ -62,7 +60,7 @@ def _fields(znode: Znode, stat: Stat, names: list[str], with_acl: bool) -> dict[
         fields["acl"] = [entry_text(entry) for entry in znode.acl]
     if stat.ephemeral_owner:
         fields["ephemeral"] = True
-    if any((number := _NUMBERED.search(name)) and int(number[0]) < created_count(stat) for name in names):
+    if created_count(stat):
         fields["next_sequence"] = created_count(stat)
     return fields
 

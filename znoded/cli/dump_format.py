@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Any, BinaryIO, NamedTuple
 
-from znoded.cli.acl_text import lacks_hash, parse_entry
+from znoded.cli.acl_text import lacks_hash, parse_entries
+from znoded.input_files import decode
 from znoded.tree.paths import check_path
 
 FORMAT = "znoded-dump"
 VERSION = 1
 SEQUENCE_MOST = (1 << 31) - 1
+MAX_FILE_BYTES = 4 << 30
+CHUNK_BYTES = 1 << 20
 _FILE_KEYS = {"format", "version", "root", "znodes"}
 _ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
 
@@ -31,14 +34,41 @@ class Entry(NamedTuple):
     next_sequence: int = 0
 
 
+def read_dump(file: BinaryIO, *, with_acls: bool = True) -> list[Entry]:
+    """As `parse_dump`. A file that is something else, or padded, is refused before all of it is read."""
+    try:
+        return parse_dump(b"".join(_chunks(file)), with_acls=with_acls)
+    except MemoryError:
+        pass  # leaving the handler frees the memory
+    raise BadDump("it is too large for the memory of this process; dump and load smaller subtrees")
+
+
+def _chunks(file: BinaryIO) -> Iterator[bytes]:
+    size_bytes = 0
+    while chunk := file.read(CHUNK_BYTES):
+        if not size_bytes and chunk.lstrip(b"\xef\xbb\xbf\xff\xfe\0 \t\r\n")[:1] not in (b"{", b""):
+            raise BadDump(f'not a dump: expected a JSON object with "format": "{FORMAT}"')
+        if (start := chunk.find(bytes(8))) >= 0:
+            raise BadDump(f"it has NUL bytes from byte {size_bytes + start} on: it is padded, or is not a dump")
+        size_bytes += len(chunk)
+        if size_bytes > MAX_FILE_BYTES:
+            raise BadDump(f"it is larger than {MAX_FILE_BYTES} bytes; dump and load smaller subtrees")
+        yield chunk
+
+
 def parse_dump(content: bytes, *, with_acls: bool = True) -> list[Entry]:
     """The entries, parents first. A parent that the file leaves out gets no entry. Raises BadDump."""
     try:
-        document = json.loads(content, object_pairs_hook=_without_repeats)  # which detects UTF-16 and a BOM
+        text = decode(content).rstrip()
+    except ValueError as error:
+        raise BadDump(str(error)) from error
+    del content
+    try:
+        document = json.loads(text, object_pairs_hook=_without_repeats)
     except json.JSONDecodeError as error:
-        raise BadDump(f"not valid JSON at line {error.lineno}, column {error.colno}: {error.msg}") from error
-    except UnicodeDecodeError as error:
-        raise BadDump(f"not UTF-8 at byte {error.start}; save it as UTF-8") from error
+        is_cut = text and (error.pos >= len(text) or error.msg.startswith("Unterminated"))
+        cause = "the file is cut short" if is_cut else error.msg
+        raise BadDump(f"not valid JSON at line {error.lineno}, column {error.colno}: {cause}") from error
     except (ValueError, RecursionError) as error:
         raise BadDump(f"not valid JSON: {error}") from error
     if not isinstance(document, dict) or document.get("format") != FORMAT:
@@ -121,7 +151,7 @@ def _value(fields: dict[str, Any]) -> bytes | None:
 def _acl(texts: Any) -> list[Any]:
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
         raise BadDump('"acl" must be a list such as ["world:anyone:cdrwa"]')
-    acl = [parse_entry(text) for text in texts]
+    acl = parse_entries(texts)
     if any(map(lacks_hash, acl)):
         raise BadDump("a digest entry has no password hash, so nobody could use it; --no-acl loads without ACLs")
     return acl

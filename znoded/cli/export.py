@@ -1,4 +1,4 @@
-"""`znoded export`: writes a data directory for ZooKeeper, from a stopped member's or from a running cell."""
+"""`znoded export`: writes a data directory for ZooKeeper, from a stopped member's or from a running cluster."""
 
 from __future__ import annotations
 
@@ -8,28 +8,39 @@ from http.client import HTTPException
 import click
 
 from znoded.cli.admin_client import AdminClient, AdminError, admin_client, admin_flags
-from znoded.cli.migrate import ask
+from znoded.cli.migrate import take_step, waive_option
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.member.offline_tree import read_stopped
 from znoded.migrate.convert import to_snapshot
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import check_target, export_report, why_not_exportable, write_export
-from znoded.server.offline_tree import read_stopped
+from znoded.migrate.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 
 CHUNK_BYTES = 1 << 20
 _COPY = "Copy version-2 into the empty dataDir of every ZooKeeper server before you start any of them."
-_STILL_FROZEN = "The cell is frozen: repeat the command, or let the cell go on with znoded export --live --abort"
+_STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster go on with znoded export --live --abort"
 
 
 @click.command()
 @click.argument("out_dir", required=False)
 @click.option(
-    "--live", is_flag=True, help="Freeze a running cell and export it; it follows ZooKeeper when that starts."
+    "--live", is_flag=True, help="Freeze a running cluster and export it; it follows ZooKeeper when that starts."
 )
-@click.option("--abort", is_flag=True, help="With --live: thaw the cell. Only if the export has never served a client.")
+@click.option(
+    "--abort", is_flag=True, help="With --live: thaw the cluster. Only if the export has never served a client."
+)
+@waive_option
 @admin_flags
-def export(out_dir: str | None, live: bool, abort: bool, admin: str, auth: str | None, data_dir: str | None) -> None:
+def export(
+    out_dir: str | None,
+    live: bool,
+    abort: bool,
+    waive: tuple[str, ...],
+    admin: str,
+    auth: str | None,
+    data_dir: str | None,
+) -> None:
     """Write OUT_DIR, a dataDir that ZooKeeper 3.8 and 3.9 start from.
 
     Without --live, --data-dir is the directory of a stopped member. Of a cluster, stop the followers first and the
@@ -37,15 +48,19 @@ def export(out_dir: str | None, live: bool, abort: bool, admin: str, auth: str |
     """
     if abort and not live:
         raise click.UsageError("--abort needs --live")
+    if waive and not live:
+        raise click.UsageError("--waive needs --live")
     if abort:
-        told = ask(admin_client(admin, auth, data_dir), "POST", "thaw")
-        click.echo(f"the cell orders writes again, at zxid {told['zxid']:#x}; delete the export and every copy of it")
+        told = take_step(admin_client(admin, auth, data_dir), "thaw", waive)
+        click.echo(
+            f"the cluster orders writes again, at zxid {told['zxid']:#x}; delete the export and every copy of it"
+        )
     elif out_dir is None:
         raise click.UsageError("Missing argument 'OUT_DIR'.")
     elif live:
-        _export_live(out_dir, admin_client(admin, auth, data_dir))
+        _export_live(out_dir, admin_client(admin, auth, data_dir), waive)
     elif data_dir is None:
-        raise click.UsageError("Missing option '--data-dir', or '--live' for a running cell.")
+        raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
     else:
         _export_stopped(out_dir, data_dir)
 
@@ -68,12 +83,13 @@ def _export_stopped(out_dir: str, data_dir: str) -> None:
     click.echo("\n".join([*export_report(tree), _COPY]))
 
 
-def _export_live(out_dir: str, admin: AdminClient) -> None:
+def _export_live(out_dir: str, admin: AdminClient, waive: tuple[str, ...]) -> None:
     try:
         check_target(out_dir)
+        check_writable(out_dir)
     except (MigrationError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    told = ask(admin, "POST", "freeze")
+    told = take_step(admin, "freeze", waive)
     zxid = told["zxid"]
     try:
         with interrupted_by_sigterm(), admin.open("GET", f"/migration/snapshot?zxid={zxid}") as response:
@@ -83,6 +99,10 @@ def _export_live(out_dir: str, admin: AdminClient) -> None:
     click.echo(f"exported {told['znodes']} znodes and {told['sessions']} sessions at zxid {zxid:#x} to {path}")
     click.echo("\n".join([*told["report"], _COPY]))
     if told["follows"]:
-        click.echo("The cell is frozen: writes wait. Start ZooKeeper without client ports, and the cell follows it.")
+        click.echo(
+            "The cluster is frozen: writes wait. Start ZooKeeper without client ports, and the cluster follows it."
+        )
     else:
-        click.echo("The cell is frozen: writes wait. Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it.")
+        click.echo(
+            "The cluster is frozen: writes wait. Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it."
+        )

@@ -13,7 +13,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.findings import findings
 from znoded.migrate.importer import Import, Source, is_within
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.members import NUMBER_MOST
+from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.storage.seed import check_unused
 
 
@@ -21,7 +21,7 @@ from znoded.zab_raft.storage.seed import check_unused
 @click.argument("zk_data_dir")
 @click.option("--log-dir", metavar="D", help="ZooKeeper's dataLogDir, if it has one.")
 @click.option("--data-dir", metavar="NEW", help="The data directory to make: new or empty.")
-@click.option("--member", metavar="N", type=click.IntRange(0, NUMBER_MOST), help="Write N to NEW/myid, for a zoo.cfg.")
+@click.option("--member", metavar="N", type=click.IntRange(0, MAX_NUMBER), help="Write N to NEW/myid, for a zoo.cfg.")
 @click.option("--dry-run", is_flag=True, help="Read everything and report what would not work, but write nothing.")
 @click.option("--config", metavar="FILE", help="The TOML file that the report checks against. [default: the defaults]")
 @click.option("--snapshot-only", is_flag=True, help="Accept that no transaction log follows the snapshot.")
@@ -75,7 +75,7 @@ def _report(imported: Import, settings: Config) -> None:
     for note in imported.notes:
         click.echo(f"note: {note}")
     for finding in findings(imported.tree, settings):
-        click.echo(f"warning: {finding}")
+        click.echo(f"warning: {finding.text}")
 
 
 class _FileBars:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from znoded.config.addresses import split_address
-from znoded.zab_raft.replica.server_lines import Member
+from znoded.zab_raft.membership.server_lines import Member
 
 #: More than the second after which a lost packet of a connection is sent again.
 TIMEOUT_S = 3.0

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext, suppress
 from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import RolledBackError, RuntimeInconsistency
+from kazoo.exceptions import ConnectionLoss, NodeExistsError, RolledBackError, RuntimeInconsistency
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
+from znoded.cli.batch_size import BatchSize
 from znoded.cli.dump import created_count
-from znoded.cli.dump_format import BadDump, Entry, parse_dump
+from znoded.cli.dump_format import BadDump, Entry, read_dump
 from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
+from znoded.cli.repeats import MAX_REPEATS, repeated
 from znoded.cli.tree_reader import SYSTEM, LiveTree, child_path, read_one, server_path
 from znoded.cli.writing import create_path, write_each
-from znoded.cli.zk_client import Connection, about, connection_options, path_argument, pipelined
+from znoded.cli.zk_client import Connection, about, path_argument, superuser_options
 
-#: A sequence counter moves only by creating children. It is not moved farther than this.
+#: A sequence counter moves only by creating children. By default it is not moved farther than this.
 SEQUENCE_STEPS_MOST = 100_000
 STEP_BATCH_BYTES = 128 * 1024
 
@@ -29,9 +33,17 @@ STEP_BATCH_BYTES = 128 * 1024
 @click.option("--overwrite", is_flag=True, help="Replace the values and ACLs of znodes that exist.")
 @click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
 @click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get the open ACL.")
+@click.option(
+    "--max-sequence-steps",
+    metavar="N",
+    type=click.IntRange(0),
+    default=SEQUENCE_STEPS_MOST,
+    show_default=True,
+    help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
+)
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
-@connection_options
+@superuser_options
 def load(
     connection: Connection,
     path: str,
@@ -39,6 +51,7 @@ def load(
     overwrite: bool,
     skip_existing: bool,
     no_acl: bool,
+    max_sequence_steps: int,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -46,7 +59,7 @@ def load(
     if overwrite and skip_existing:
         raise click.ClickException("give only one of --overwrite and --skip-existing")
     try:
-        dumped = parse_dump(file.read(), with_acls=not no_acl)
+        dumped = read_dump(file, with_acls=not no_acl)
     except BadDump as error:
         raise click.ClickException(printable(f"{getattr(file, 'name', '-')}: {error}")) from error
     entries = [each._replace(path=path.rstrip("/") + each.path or "/") for each in dumped if not each.is_ephemeral]
@@ -65,7 +78,7 @@ def load(
             "skipped_ephemeral": len(dumped) - len(entries),
         }
         if not dry_run:
-            _Loader(tree, entries, existing, overwrite).run()
+            _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)
     if as_json:
         print_json(counts)
     else:
@@ -85,7 +98,11 @@ class _Loader:
         self._entries = entries
         self._existing = existing
         self._written = [each for each in entries if overwrite or each.path not in existing]
-        parents = {_parent(each.path) for each in entries}
+        parents = Counter(_parent(each.path) for each in entries if each.path != "/")
+        #: Creating its children alone does not bring the counter of these to the dumped value.
+        self._behind = [
+            each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
+        ]
         self._guarded = {
             each.path: each.acl
             for each in self._written
@@ -93,27 +110,34 @@ class _Loader:
         }
         self._password = secrets.token_hex(16)
         #: The parents that may have the extra entry now.
-        self._extended: list[str] = []
+        self._extended: dict[str, None] = {}
 
-    def run(self) -> None:
+    def run(self, max_steps: int) -> None:
         connection, client = self._tree.connection, self._tree.client
         if self._guarded:
             connection.result(client.add_auth_async("digest", f"znoded-load:{self._password}"))
         try:
             with count_progress("loading", len(self._written)) as advance:
-                for entry, requests in pipelined(self._with_parents(), self._send):
-                    with about(entry.path):
+                sent = repeated(
+                    connection, client, self._with_parents(), self._send, lambda each: len(each.value or b"")
+                )
+                for entry, requests, is_repeated in sent:
+                    with about(entry.path), suppress(NodeExistsError) if is_repeated else nullcontext():
                         for request in requests:
                             connection.result(request)
                     advance(1)
-            for entry in self._written:
-                if entry.next_sequence:
-                    with about(entry.path):
-                        self._advance_sequence(entry)
+            for entry in self._behind:
+                with about(entry.path):
+                    self._advance_sequence(entry, max_steps)
         finally:
-            paths = self._extended[::-1]
+            paths = list(reversed(self._extended))
             done = write_each(
-                connection, "setting ACLs", paths, lambda each: client.set_acls_async(each, self._guarded[each]), True
+                self._tree,
+                "setting ACLs",
+                paths,
+                lambda each: client.set_acls_async(each, self._guarded[each]),
+                missing_is_done=True,
+                may_repeat=True,
             )
         if done < len(paths):
             raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
@@ -132,27 +156,42 @@ class _Loader:
         client, acl = self._tree.client, list(entry.acl)
         if entry.path in self._guarded:
             acl.append(make_digest_acl("znoded-load", self._password, all=True))
-            self._extended.append(entry.path)
+            self._extended[entry.path] = None
         if entry.path not in self._existing and entry.path != "/":
             return [client.create_async(entry.path, entry.value, acl or None)]
         return [client.set_async(entry.path, entry.value), *([client.set_acls_async(entry.path, acl)] if acl else [])]
 
-    def _advance_sequence(self, entry: Entry) -> None:
+    def _advance_sequence(self, entry: Entry, max_steps: int) -> None:
         """Create and delete a child within transactions, so that no client ever lists it."""
-        steps = entry.next_sequence - created_count(read_one(self._tree, entry.path)[1])
-        if steps > SEQUENCE_STEPS_MOST:
-            warn(f"{entry.path}: sequence counter not restored ({steps} behind); new children may sort before old ones")
+        connection, client = self._tree.connection, self._tree.client
+        steps = self._steps_behind(entry)
+        if steps > max_steps:
+            advice = f"--overwrite --max-sequence-steps {steps} restores it"
+            warn(f"{entry.path}: sequence counter not restored ({steps} behind), so numbers repeat; {advice}")
             return
         child = child_path(entry.path, f"znoded-load-{secrets.token_hex(4)}")
-        batch = max(STEP_BATCH_BYTES // (2 * len(server_path(self._tree.connection, child).encode()) + 100), 1)
-        for left in range(steps, 0, -batch):
-            transaction = self._tree.client.transaction()
-            for _ in range(min(left, batch)):
+        step_bytes = 2 * len(server_path(connection, child).encode()) + 100
+        pace, losses = BatchSize(STEP_BATCH_BYTES // step_bytes, connection.timeout_s), 0
+        while steps > 0:
+            transaction, count = client.transaction(), min(steps, pace.size)
+            for _ in range(count):
                 transaction.create(child)
                 transaction.delete(child)
-            for result in self._tree.connection.result(transaction.commit_async()):
+            try:
+                results = connection.result(transaction.commit_async())
+            except ConnectionLoss:
+                if (losses := losses + 1) > MAX_REPEATS:
+                    raise
+                steps = self._steps_behind(entry)
+                continue
+            for result in results:
                 if isinstance(result, Exception) and not isinstance(result, RolledBackError | RuntimeInconsistency):
                     raise result
+            steps -= count
+            pace.adjust()
+
+    def _steps_behind(self, entry: Entry) -> int:
+        return entry.next_sequence - created_count(read_one(self._tree, entry.path)[1])
 
 
 def _parent(path: str) -> str:

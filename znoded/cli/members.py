@@ -20,8 +20,9 @@ HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client", "bl
 
 @click.group(invoke_without_command=True)
 @admin_flags
+@click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
 @click.pass_context
-def members(context: click.Context, admin: str, auth: str | None, data_dir: str | None) -> int:
+def members(context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool) -> int:
     """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or there is no leader.
 
     The subcommands change the members. They need the operator token or the superuser.
@@ -40,6 +41,10 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
     answer = _ask(client, "GET", None, TIMEOUT_S)
     print("\n".join(_lines(answer)))
+    if incarnations:
+        print()
+        for member in answer["members"]:
+            print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
     return 1 if not _has_leader(answer) or any(member["blocks"] for member in answer["members"]) else 0
 
 
@@ -47,7 +52,7 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
 @click.argument("lines", metavar="SERVER_LINE...", nargs=-1, required=True)
 @admin_options
 def add(admin: AdminClient, lines: Sequence[str]) -> None:
-    """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888:3888[:observer][;2181]'."""
+    """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888[:observer][;2181]'."""
     _change(admin, {"add": lines}, "Start new members with empty data directories.")
 
 

@@ -159,7 +159,7 @@ class Mover:
                 raise MoveFailed(f"another command began a move of {self._name} meanwhile; run this one again")
         self._check(source, target)
         generation = max(source.placement.generation, target.placement.generation) + 1
-        fields = {"move_id": self._new_id(), "number": generation, "peer_cell": target.cell}
+        fields = {"move_id": self._new_id(), "number": generation, "peer_cell": target.cell, "lead": target.lead}
         refusal = None
         try:
             take_step(self._source, "freeze", self._name, source.placement, peer_url=self._target.url, **fields)

@@ -8,7 +8,9 @@ from __future__ import annotations
 import base64
 import json
 import os
+import shutil
 import sys
+import textwrap
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -80,6 +82,34 @@ def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> No
         )
 
 
+def print_wrapped(text: str, colour: str = "") -> None:
+    """As `print_line`; on a terminal it breaks between words."""
+    width = shutil.get_terminal_size().columns
+    for line in textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) if is_terminal() else [text]:
+        print_line(line, colour)
+
+
+def print_fitted(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    """As `print_table`. Columns beyond the terminal's width go into further tables, behind the first column again."""
+    table = list(rows)
+    if not is_terminal():
+        print_table(headings, table)
+        return
+    widths = [max(len(_cell(each)[0]) + 2 for each in column) for column in zip(headings, *table, strict=True)]
+    parts = [[0]]
+    for column in range(1, len(headings)):
+        if (
+            len(parts[-1]) > 1
+            and sum(widths[each] for each in (*parts[-1], column)) - 2 > shutil.get_terminal_size().columns
+        ):
+            parts.append([0])
+        parts[-1].append(column)
+    for part in parts:
+        if part is not parts[0]:
+            print()
+        print_table([headings[each] for each in part], ([row[each] for each in part] for row in table))
+
+
 def _cell(value: object) -> tuple[str, str]:
     value, colour = value if isinstance(value, Coloured) else (value, "")
     return "-" if value is None else printable(str(value)), colour
@@ -133,3 +163,8 @@ def session_text(session_id: int) -> str | None:
 def counted(count: int, noun: str) -> str:
     """`1 znode`, `2 znodes`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def address_text(host: str, port: int) -> str:
+    """`HOST:PORT`, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

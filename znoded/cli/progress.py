@@ -21,10 +21,11 @@ from rich.progress import (
 def byte_progress(description: str, total_bytes: int | None) -> Iterator[Callable[[int], None]]:
     """Shows a bar while the block runs. The block gets a function to call with each number of bytes that is done."""
     console = Console(stderr=True)
+    if not console.is_terminal:  # older versions of rich print an empty line even for a bar that is disabled
+        yield lambda _size_bytes: None
+        return
     columns = TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn(), TransferSpeedColumn()
-    with Progress(
-        *columns, TimeRemainingColumn(), console=console, disable=not console.is_terminal, redirect_stdout=False
-    ) as progress:
+    with Progress(*columns, TimeRemainingColumn(), console=console, redirect_stdout=False) as progress:
         task = progress.add_task(description, total=total_bytes)
         yield lambda size_bytes: progress.advance(task, size_bytes)
 

@@ -1,4 +1,4 @@
-"""`znoded recover`: what one member has when most of its cell is lost, and a new cell out of it if that is wanted.
+"""`znoded recover`: what one member has after a loss of quorum, and a new cluster out of it if that is wanted.
 
 It works on the data directory of a member that is stopped. What it does there is in `zab_raft.replica.quorum_loss`.
 """
@@ -18,12 +18,13 @@ import click
 
 from znoded import __version__
 from znoded.cli.liveness import Sign, look_for
-from znoded.server.offline_tree import OfflineTree
+from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import DirectoryError, StorageError
-from znoded.zab_raft.replica.quorum_loss import By, Survivor
+from znoded.zab_raft.membership.server_lines import Member
+from znoded.zab_raft.replica.quorum_loss import By, QuorumLossRecovery
 from znoded.zab_raft.replica.recovery_records import Renewal
-from znoded.zab_raft.replica.server_lines import Member
+from znoded.zab_raft.replica.repair import read_repair
 
 MS_PER_S = 1000
 
@@ -46,7 +47,7 @@ def recover(path: str, give_up: str | None) -> int:
     tree = OfflineTree()
     try:
         _check_owner(path)
-        with closing(Survivor(path, tree)) as survivor:
+        with closing(QuorumLossRecovery(path, tree)) as survivor:
             if give_up is None:
                 print("\n".join(_shown(survivor, tree, time.time(), look_for)))
             else:
@@ -57,7 +58,7 @@ def recover(path: str, give_up: str | None) -> int:
     return 0
 
 
-def _new_cell(survivor: Survivor, give_up: str, look: LookFor) -> Renewal:
+def _new_cell(survivor: QuorumLossRecovery, give_up: str, look: LookFor) -> Renewal:
     """Raises RecoveryRefused, StorageError or OSError."""
     if not survivor.unfinished:
         _check(survivor, give_up, look)
@@ -66,10 +67,9 @@ def _new_cell(survivor: Survivor, give_up: str, look: LookFor) -> Renewal:
     return survivor.begin_new_cell(by)
 
 
-def _check(survivor: Survivor, give_up: str, look: LookFor) -> None:
+def _check(survivor: QuorumLossRecovery, give_up: str, look: LookFor) -> None:
     """Raise RecoveryRefused unless it needs others, exactly all of them are given up, and none of them answers."""
-    roster, raft_id = survivor.roster, survivor.meta.raft_id
-    if roster.voters == {raft_id}:
+    if not survivor.needs_others:
         raise RecoveryRefused(f"member {survivor.meta.member} is the only voter and needs no recovery; start it")
     others = _others(survivor)
     numbers = ",".join(str(member.number) for member in others)
@@ -99,9 +99,9 @@ def _still_there(signs: list[Sign]) -> Iterator[str]:
     yield "znoded members. Otherwise, first stop the running members permanently."
 
 
-def _shown(survivor: Survivor, tree: OfflineTree, now_s: float, look: LookFor) -> Iterator[str]:
+def _shown(survivor: QuorumLossRecovery, tree: OfflineTree, now_s: float, look: LookFor) -> Iterator[str]:
     meta, state = survivor.meta, survivor.hard_state
-    yield f"{survivor.directory.path}: member {meta.member}, raft id {meta.raft_id}, of cell {meta.cell}"
+    yield f"{survivor.directory.path}: member {meta.member}, raft id {meta.raft_id}, of cluster {meta.cell}"
     yield f"term           {state.term}"
     yield f"last entry     index {survivor.last_index} of term {survivor.last_term}"
     yield f"committed      up to index {state.commit}, as known to this member"
@@ -110,6 +110,9 @@ def _shown(survivor: Survivor, tree: OfflineTree, now_s: float, look: LookFor) -
     for member in sorted(survivor.roster.members.values(), key=lambda member: member.number):
         yield f"  {member.line}"
     yield ""
+    if repair := read_repair(survivor.directory):
+        yield f"Prefer another survivor: this one may lack writes or have wrong data. It stopped with: {repair.reason}"
+        yield ""
     if survivor.unfinished:
         yield "An earlier recovery was interrupted: run this command again with the same --give-up."
         return
@@ -138,12 +141,8 @@ def _done(record: Renewal) -> Iterator[str]:
     )
 
 
-def _others(survivor: Survivor) -> list[Member]:
-    members = survivor.roster.members
-    return sorted(
-        (member for raft_id, member in members.items() if raft_id != survivor.meta.raft_id),
-        key=lambda member: member.number,
-    )
+def _others(survivor: QuorumLossRecovery) -> list[Member]:
+    return sorted(survivor.others.values(), key=lambda member: member.number)
 
 
 def _age(command: bytes, now_s: float) -> str:

@@ -12,9 +12,10 @@ from znoded.backup.store import BackupError
 from znoded.cli.backup_source import BackupSource, is_data_directory, open_archive, source_options
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.volume import contents_of
 from znoded.zab_raft.errors import DirectoryError, StorageError
+from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.archive import ArchiveDamaged
-from znoded.zab_raft.replica.members import NUMBER_MOST
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import Origin, read_meta
 from znoded.zab_raft.storage.files import Files
@@ -29,7 +30,7 @@ USE_ANOTHER = "use another backup"
 @click.command()
 @click.argument("file")
 @click.option("--data-dir", metavar="NEW", required=True, help="The data directory to make: new or empty.")
-@click.option("--member", metavar="N", type=click.IntRange(0, NUMBER_MOST), help="Write N to NEW/myid, for a zoo.cfg.")
+@click.option("--member", metavar="N", type=click.IntRange(0, MAX_NUMBER), help="Write N to NEW/myid, for a zoo.cfg.")
 @source_options
 def restore(file: str, data_dir: str, member: int | None, identity: str | None, s3_endpoint: str | None) -> None:
     """Make a data directory from a backup. Start all members with it, or with it at one and empty ones at the others.
@@ -63,7 +64,7 @@ def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> st
 def _from_directory(path: str, data_dir: str, member: int | None) -> str:
     """The source is only read: it may be a read-only snapshot of a file system."""
     has_log = read_meta(path).initialised
-    if os.path.exists(os.path.join(path, LOCATION_FILE)) and not os.listdir(os.path.join(path, "log")):
+    if os.path.exists(os.path.join(path, LOCATION_FILE)) and not contents_of(os.path.join(path, "log")):
         raise DirectoryError(f"its log was in log.dir: copy the files of LOG_DIR/znoded/log into {path}/log first")
     with ExitStack() as held:
         _keep_members_out(path, held)

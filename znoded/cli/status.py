@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
 from dataclasses import asdict
 
 import click
@@ -15,11 +17,22 @@ from znoded.cli.cluster_view import (
     ProxyView,
     cells_of,
     cluster_options,
+    complete,
     look,
     proxies_of,
 )
-from znoded.cli.output import Coloured, counted, json_option, print_json, print_line, print_table
-from znoded.cli.zk_client import Connection, address_text
+from znoded.cli.output import (
+    Coloured,
+    address_text,
+    counted,
+    is_terminal,
+    json_option,
+    print_fitted,
+    print_json,
+    print_line,
+    print_wrapped,
+)
+from znoded.cli.zk_client import Connection
 
 #: Longer than a member waits for a read and then for the new leader.
 TRANSFER_TIMEOUT_S = 20.0
@@ -47,25 +60,30 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
+    So it does while there is an alarm (see znoded alarms).
+
     With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
     with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
     view = look(connection, admin)
+    if admin:
+        complete(view, connection, admin)
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     is_healthy = (leader is not None or view.has_only_proxies) and not any(member.problem for member in view.members)
     cells = cells_of(admin) if admin and view.has_only_proxies else []
-    is_healthy = is_healthy and not any(cell.problem for cell in cells)
+    alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
+    is_healthy = is_healthy and not alarms and not any(cell.problem for cell in cells)
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
     if as_json:
-        spare = None if view.term is None else max(view.spare_voters, 0)
         head = {
             "healthy": is_healthy,
             "leader": leader and leader.number,
             "term": view.term,
-            "failures_tolerated": spare,
+            "failures_tolerated": view.failures_tolerated,
+            "divergence_alarms": alarms,
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
@@ -77,43 +95,66 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
         _print_cluster(view, is_healthy, totals, *sizes.values())
     if proxies:
         _print_proxies(proxies)
+    for each in view.members:
+        if each.warning:
+            print_wrapped(f"this proxy: {each.warning}", "yellow")
+    if alarms:
+        print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
     return int(not is_healthy)
 
 
 def _print_cluster(
     view: ClusterView, is_healthy: bool, totals: dict[str, int | None], size: int | None, limit: int | None
 ) -> None:
-    print_line(_headline(view, is_healthy), "green" if is_healthy else "red")
+    print_wrapped(_headline(view, is_healthy), "green" if is_healthy else "red")
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
     if size is not None:
         facts.append(f"keyspace {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
-    print_line(", ".join(facts))
-    print_table(HEADINGS, map(_row, view.members))
+    print_wrapped(", ".join(facts))
+    first = int(is_terminal() and all(member.number is None for member in view.members))
+    print_fitted(HEADINGS[first:], (_row(member)[first:] for member in view.members))
+    _print_reasons((member.name, member.problem or member.note) for member in view.members)
+
+
+def _health(problem: str | None, note: str = "") -> Coloured:
+    """A terminal has no room for the reason, which `_print_reasons` puts below the table."""
+    if problem:
+        return Coloured("unhealthy" if is_terminal() else problem, "red")
+    return Coloured(f"ok; {note}" if note and not is_terminal() else "ok", "yellow" if note else "green")
+
+
+def _print_reasons(reasons: Iterable[tuple[str, str | None]]) -> None:
+    for name, reason in reasons:
+        if reason and is_terminal():
+            print_wrapped(f"{name}: {reason}")
 
 
 def _print_cells(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> None:
     served = sum(not cell.problem for cell in cells)
     health = "healthy" if is_healthy else "degraded" if served else "unavailable"
     headline = f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
-    print_line(headline, "green" if is_healthy else "red")
-    print_table(CELL_HEADINGS, map(_cell_row, cells))
+    print_wrapped(headline, "green" if is_healthy else "red")
+    print_fitted(CELL_HEADINGS, map(_cell_row, cells))
+    _print_reasons((cell.name, cell.problem) for cell in cells)
 
 
 def _cell_row(cell: CellView) -> tuple[object, ...]:
-    health = Coloured(cell.problem, "red") if cell.problem else Coloured("ok", "green")
-    return cell.name, cell.upstream, cell.connections, cell.tenants, cell.znodes, health
+    return cell.name, cell.upstream, cell.connections, cell.tenants, cell.znodes, _health(cell.problem)
 
 
 def _print_proxies(proxies: list[ProxyView]) -> None:
     clients = counted(sum(each.connections for each in proxies), "client")
-    print_line(f"{len(proxies)} {'proxy' if len(proxies) == 1 else 'proxies'} with {clients}")
+    print_wrapped(f"{len(proxies)} {'proxy' if len(proxies) == 1 else 'proxies'} with {clients}")
     rows = ((each.name, each.address, each.upstream, each.connections, each.lag_ms, each.version) for each in proxies)
-    print_table(PROXY_HEADINGS, rows)
+    print_fitted(PROXY_HEADINGS, rows)
+    for each in proxies:
+        if each.warning:
+            print_wrapped(f"proxy {each.name}: {each.warning}", "yellow")
 
 
-def _proxy_headline(proxies: list[MemberView]) -> str:
+def _proxy_headline(proxies: list[MemberView], is_healthy: bool) -> str:
     serving = sum(not each.problem for each in proxies)
-    health = "healthy" if serving == len(proxies) else "degraded" if serving else "unavailable"
+    health = "healthy" if is_healthy else "degraded" if serving else "unavailable"
     if len(proxies) > 1:
         return f"{health}: {serving} of {len(proxies)} proxies serve"
     figures = proxies[0].figures
@@ -124,25 +165,34 @@ def _proxy_headline(proxies: list[MemberView]) -> str:
 
 def _headline(view: ClusterView, is_healthy: bool) -> str:
     if view.has_only_proxies:
-        return _proxy_headline(view.members)
+        return _proxy_headline(view.members, is_healthy)
     leader = view.leader
+    if view.term is not None and view.spare_voters < 0 and (leader is None or not _reaches_quorum(view)):
+        voters = [member for member in view.members if member.is_voter]
+        found = f"{sum(not member.problem for member in voters)} of {counted(len(voters), 'voter')} in order"
+        return f"unavailable: no quorum: member {view.asked} sees {found}, and {len(voters) // 2 + 1} are needed"
     if leader is None:
-        return "unavailable: no leader" + ("" if view.term is not None else " among these servers")
+        cause = "" if view.term is not None else " among these servers: no quorum, or the leader is not in --hosts"
+        return f"unavailable: no leader{cause}"
     health = "healthy" if is_healthy else "degraded"
     if leader.mode == "standalone":
         return f"{health}: standalone server, no redundancy"
-    if view.term is None:
-        return f"{health}: {leader.name} leads"
-    spare = view.spare_voters
-    redundancy = f"tolerates {counted(spare, 'more failure')}" if spare > 0 else "no redundancy"
-    return f"{health}: {leader.name} leads in term {view.term}, {redundancy}"
+    headline = f"{health}: {leader.name} leads" + ("" if view.term is None else f" in term {view.term}")
+    spare = view.failures_tolerated
+    if spare is None:
+        return headline
+    return f"{headline}, tolerates {counted(spare, 'more failure')}" if spare else f"{headline}, no redundancy"
+
+
+def _reaches_quorum(view: ClusterView) -> bool:
+    """A follower may lack links that its leader has, so only the leader's own view counts against it."""
+    voters = [member for member in view.members if member.is_voter]
+    is_own_view = view.leader is not None and view.leader.number == view.asked
+    return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2
 
 
 def _row(member: MemberView) -> tuple[object, ...]:
     figures, uptime_ms = member.figures, member.count("uptime")
-    health = Coloured(member.problem, "red") if member.problem else Coloured("ok", "green")
-    if member.note and not member.problem:
-        health = Coloured(f"ok; {member.note}", "yellow")
     return (
         member.number,
         member.address and address_text(*member.address),
@@ -151,11 +201,20 @@ def _row(member: MemberView) -> tuple[object, ...]:
         member.lag_entries,
         member.count("num_alive_connections"),
         member.count("watch_count"),
-        f"{figures['avg_latency']}/{figures.get('max_latency')}" if "avg_latency" in figures else None,
+        _latency(figures),
         None if uptime_ms is None else _duration(uptime_ms // 1000),
         f"znoded {member.release}" if member.release else figures.get("version", "").partition("-")[0][:24] or None,
-        health,
+        _health(member.problem, member.note),
     )
+
+
+def _latency(figures: dict[str, str]) -> str | None:
+    """Servers report the maximum in whole milliseconds, and older ones round it down."""
+    try:
+        average, maximum = float(figures["avg_latency"]), float(figures["max_latency"])
+        return f"{average:.1f}/{math.ceil(max(average, maximum))}"
+    except (KeyError, ValueError, OverflowError):
+        return None
 
 
 def _role(member: MemberView) -> str | None:

@@ -5,33 +5,35 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
+from dataclasses import replace
+from functools import wraps
 from typing import IO, Any
 
 import click
+from click.core import ParameterSource
 from kazoo import exceptions
 
-from znoded.cli.output import json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.admin_client import admin_address_flags, admin_client, is_admin_given
+from znoded.cli.move_notices import described, is_notice
+from znoded.cli.output import address_text, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenant_move import forget, move
 from znoded.cli.tenant_name import name_argument
-from znoded.cli.zk_client import Connection, about, connection_options, pipelined
+from znoded.cli.zk_client import Command, Connection, about, connection_options, pipelined
+from znoded.input_files import decode as decode_text
 from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.tenants import state
 from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
+from znoded.units import SIZE_FORM, size_bytes
 
 ROOT = state.ROOT.decode()
 #: For a new tenant whose policy does not mention `max_value_bytes`.
 VALUE_CAP_BYTES = 64 * 1024
+#: Indentation and UTF-16 make a file larger than its policy.
+MAX_FILE_BYTES = 8 * POLICY_BYTES
+_BYTE_LIMITS = ("max_bytes", "max_value_bytes")
 _COLUMNS = (*SIZES, *RATES, "secrets")
 _DIGEST = re.compile(r"digest:[^:]+:[A-Za-z0-9+/]{27}=")
 _ROLE_AND_IDENTITY = (click.Choice(list(ROLES)), str)
-_PHASES = {
-    Phase.FROZEN: "frozen for a move to {peer}",
-    Phase.RELEASED: "released to {peer}; the move is unfinished",
-    Phase.PURGING: "moved to {peer}; the old data is being removed",
-    Phase.AWAY: "moved to {peer}",
-    Phase.INCOMING: "being copied from {peer}",
-    Phase.DISCARDING: "the move from {peer} was aborted; its copy is being removed",
-}
 
 Fields = dict[str, Any]
 
@@ -45,26 +47,44 @@ tenant.add_command(move)
 tenant.add_command(forget)
 
 
+def _cluster_options(command: Command) -> Command:
+    """The connection options without a chroot, and the operator token. `--admin` may name its member."""
+
+    @connection_options
+    @admin_address_flags
+    @wraps(command)
+    def with_cluster(connection: Connection, admin: str, data_dir: str | None, **others: Any) -> int | None:
+        addresses = connection.addresses
+        if data_dir is not None and not connection.hosts and is_admin_given():
+            member = admin_client(admin, None, data_dir)
+            ports = member.json("GET", "/commands/conf")
+            if connection.uses_tls or ports.get("client_port", -1) <= 0:
+                raise click.ClickException("give --hosts with the member's TLS client port, and the TLS options")
+            addresses = [(member.host, ports["client_port"])]
+        elif click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE and not data_dir:
+            raise click.ClickException("--admin is used only with --data-dir; policies are reached by --hosts")
+        hosts = ",".join(address_text(*address) for address in addresses)
+        return command(connection=replace(connection, hosts=hosts, token_dir=data_dir), **others)
+
+    return with_cluster
+
+
 def _moves(connection: Connection, client: Any, only: str | None = None) -> dict[str, Fields]:
     """The notices of the tenants that are moving or have moved away."""
     root, found = NOTICES.decode(), {}
     with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
         names = [only] if only else sorted(connection.result(client.get_children_async(root)))
         for name, request in pipelined(names, lambda name: client.get_async(f"{root}/{name}")):
-            with suppress(ValueError, TypeError, KeyError):  # before the first move, anybody can write there
+            with suppress(ValueError, TypeError):
                 notice = json.loads(connection.result(request)[0])
-                if notice["phase"] in _PHASES and isinstance(notice["peer"], str):
+                if is_notice(notice):
                     found[name] = notice
     return found
 
 
-def _described(notice: Fields) -> str:
-    return _PHASES[notice["phase"]].format(peer=notice["peer"])
-
-
 def _require_here(name: str, notice: Fields | None) -> None:
     if notice is not None and notice["phase"] != Phase.FROZEN:
-        raise click.ClickException(printable(f"{name}: {_described(notice)}"))
+        raise click.ClickException(printable(f"{name}: {described(notice)}"))
 
 
 def _validate(name: str, text: bytes) -> Fields:
@@ -77,7 +97,7 @@ def _validate(name: str, text: bytes) -> Fields:
 
 
 @tenant.command("list")
-@connection_options
+@_cluster_options
 @json_option
 def list_(connection: Connection, as_json: bool) -> None:
     """List the tenants whose policies you may read, with their limits, and those that are moving or have moved."""
@@ -104,7 +124,7 @@ def list_(connection: Connection, as_json: bool) -> None:
     if moves:
         headings.append("MOVE")
         rows = [
-            [*row, _described(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
+            [*row, described(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
         ]
     print_table(headings, rows)
     if unreadable := len(set(names) - set(shown)):
@@ -113,7 +133,7 @@ def list_(connection: Connection, as_json: bool) -> None:
 
 @tenant.command()
 @name_argument
-@connection_options
+@_cluster_options
 @json_option
 def show(connection: Connection, name: str, as_json: bool) -> None:
     """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
@@ -121,7 +141,7 @@ def show(connection: Connection, name: str, as_json: bool) -> None:
         notice = _moves(connection, client, name).get(name)
         _require_here(name, notice)
         if notice is not None:
-            warn(f"{name}: {_described(notice)}")
+            warn(f"{name}: {described(notice)}")
         text, _ = connection.result(client.get_async(f"{ROOT}/{name}"))
     print_json(_validate(name, text or b""))
 
@@ -129,7 +149,7 @@ def show(connection: Connection, name: str, as_json: bool) -> None:
 def _limit_options(command: Any) -> Any:
     helps = (
         "Znodes, the top one included.",
-        "Bytes of all values.",
+        "Bytes of all values, such as 1048576 or 1MiB.",
         f"Bytes of one value.  [new tenant: {VALUE_CAP_BYTES}]",
         "Watches in the whole cluster.",
         "In the whole cluster.",
@@ -148,7 +168,7 @@ def _limit_options(command: Any) -> Any:
 @click.option("--grant", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Give a role.")
 @click.option("--revoke", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Take a role away.")
 @click.option("--prefix", metavar="PATH", help="Grant and revoke at this path and below it.")
-@connection_options
+@_cluster_options
 @json_option
 def set_(
     connection: Connection,
@@ -163,7 +183,7 @@ def set_(
     """Create a tenant or change its policy, and print the policy. What no option names stays as it is.
 
     ROLE is reader, writer or admin. IDENTITY is digest:USER:HASH, sasl:NAME, x509:SUBJECT, ip:ADDRESS[/BITS] or
-    world:anyone. A tenant's admin may change roles; everything else needs the superuser.
+    world:anyone. A tenant's admin may change roles; everything else needs the superuser or --data-dir.
     """
     if prefix is not None and not (grant or revoke):
         raise click.UsageError("--prefix needs --grant or --revoke")
@@ -177,8 +197,7 @@ def set_(
         except exceptions.NoNodeError:
             text, stat = b"", None
         fields = _validate(name, text or b"") if given is None else given
-        if stat is None:
-            fields.setdefault("max_value_bytes", VALUE_CAP_BYTES)
+        fields.setdefault("max_value_bytes", VALUE_CAP_BYTES if stat is None else _value_cap(name, text or b""))
         fields |= {key: _value(key, text) for key, text in limits.items() if text is not None}
         _change_roles(fields, prefix, grant, revoke)
         fields = {key: value for key, value in fields.items() if value is not None}
@@ -191,11 +210,23 @@ def set_(
     print_json(fields)
 
 
+def _value_cap(name: str, policy: bytes) -> object:
+    with suppress(click.ClickException):  # --file may replace a policy that is not valid
+        return _validate(name, policy).get("max_value_bytes")
+    return VALUE_CAP_BYTES
+
+
 def _read_policy(name: str, file: IO[bytes]) -> Fields:
-    text = file.read(POLICY_BYTES + 1)
-    if not text.strip():  # as when the command before it in a pipe has failed
-        raise click.ClickException("--file is empty; a policy without roles and limits is written {}")
-    return _validate(name, text)
+    content, place = file.read(MAX_FILE_BYTES + 1), printable(str(getattr(file, "name", "-")))
+    if len(content) > MAX_FILE_BYTES:
+        raise click.ClickException(f"{place}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
+    try:
+        text = decode_text(content).strip()
+        if not text:  # as when the command before it in a pipe has failed
+            raise ValueError("it is empty; a policy without roles and limits is written {}")
+        return _validate(name, json.dumps(_with_plain_sizes(decode(text.encode()))).encode())
+    except (ValueError, InvalidPolicy, click.ClickException) as error:
+        raise click.ClickException(printable(f"{place}: {error}")) from None
 
 
 def _require_support(connection: Connection, client: Any) -> None:
@@ -213,10 +244,21 @@ def _require_support(connection: Connection, client: Any) -> None:
 def _value(key: str, text: str) -> object:
     if key == "secrets":
         return text
+    if key in _BYTE_LIMITS and (size := size_bytes(text)) is not None:
+        return size
     try:
         return None if text.lower() == "none" else json.loads(text)
     except ValueError:
-        raise click.BadParameter("expected a number or none", param_hint="--" + key.replace("_", "-")) from None
+        expected = "expected a number or none" + (f", or {SIZE_FORM}" if key in _BYTE_LIMITS else "")
+        raise click.BadParameter(expected, param_hint="--" + key.replace("_", "-")) from None
+
+
+def _with_plain_sizes(policy: Any) -> Any:
+    """A file may give a size with a unit. The stored policy has numbers, which every release reads."""
+    if isinstance(policy, dict):
+        sizes = {key: size_bytes(text) for key in _BYTE_LIMITS if isinstance(text := policy.get(key), str)}
+        return policy | {key: size for key, size in sizes.items() if size is not None}
+    return policy
 
 
 def _change_roles(
@@ -260,7 +302,7 @@ def _create(connection: Connection, client: Any, name: str, text: bytes, with_to
 
 @tenant.command()
 @name_argument
-@connection_options
+@_cluster_options
 def remove(connection: Connection, name: str) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
     with connection.open() as client, about(f"{ROOT}/{name}"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import wraps
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
@@ -16,7 +17,8 @@ from kazoo.security import ACL, Id
 
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags, admin_client, is_admin_given
 from znoded.cli.output import session_text, warn
-from znoded.cli.zk_client import Command, Connection, about, connection_options, failure, pipelined
+from znoded.cli.repeats import repeated
+from znoded.cli.zk_client import Command, Connection, about, connection_options, failure
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
@@ -60,10 +62,10 @@ class LiveTree:
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         client, result = self.client, self.connection.result
 
-        def send(path: str) -> tuple[Any, ...]:
-            return (client.get_async(path), client.get_acls_async(path)) if full else (client.exists_async(path),)
+        def send(path: str) -> list[Any]:
+            return [client.get_async(path), client.get_acls_async(path)] if full else [client.exists_async(path)]
 
-        for path, requests in pipelined(paths, send):
+        for path, requests, _ in repeated(self.connection, client, paths, send):
             with about(path):
                 try:
                     if full:
@@ -77,7 +79,11 @@ class LiveTree:
                     continue
 
     def children(self, path: str) -> list[str]:
-        return sorted(self.connection.result(self.client.get_children_async(path)))
+        client = self.client
+        _, (request,), _ = next(
+            repeated(self.connection, client, [path], lambda each: [client.get_children_async(each)])
+        )
+        return sorted(self.connection.result(request))
 
 
 class PastTree:
@@ -198,7 +204,8 @@ class Walk:
     def report(self) -> int:
         """Name what was denied on standard error. Returns the exit status."""
         for path in self.denied:
-            warn(failure(path, NoAuthError()).message)
+            denied, tree = failure(path, NoAuthError()), self._tree
+            warn((tree.connection.explained(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
         return 1 if self.denied else 0
 
 
@@ -236,8 +243,9 @@ def reader_options(command: Command) -> Command:
                 return command(
                     tree=PastTree(connection, history_client(connection, admin, data_dir), revision), **others
                 )
-        if data_dir or click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
-            raise click.ClickException("--admin and --data-dir are used only with --at; the present is read by --hosts")
+        if click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
+            raise click.ClickException("--admin is used only with --at; the present is read by --hosts")
+        connection = replace(connection, token_dir=data_dir)
         with connection.open() as client, about(others["path"]):
             return command(tree=LiveTree(connection, client), **others)
 

@@ -17,7 +17,7 @@ from kazoo.protocol.states import KazooState
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
 from znoded.cli.tree_reader import child_path
-from znoded.cli.zk_client import Connection, about, connection_options, failure, path_argument, pipelined
+from znoded.cli.zk_client import Connection, about, failure, path_argument, pipelined, superuser_options
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
 #: In the queue of paths to read again: all of them.
@@ -38,7 +38,7 @@ class Event(NamedTuple):
 @click.option("-r", "--recursive", is_flag=True, help="Watch the whole subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @json_option
-@connection_options
+@superuser_options
 def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
     with connection.open() as client, about(path):

@@ -6,31 +6,35 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from itertools import islice
 from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
+from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import KazooState
 
 from znoded.cli.acl_text import parse_arguments
+from znoded.cli.batch_size import BatchSize
 from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
+from znoded.cli.repeats import repeated, wait_for_reconnect
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.tree_reader import SYSTEM, LiveTree, Walk, child_path, server_path, stat_fields
 from znoded.cli.zk_client import (
     Command,
     Connection,
+    RequestFailed,
     about,
     checked_path,
-    connection_options,
     failure,
     path_argument,
     pipelined,
+    superuser_options,
 )
 from znoded.jute.stat import Stat
 
-#: Far above what servers accept by default. It keeps a wrong file from filling the memory.
-VALUE_BYTES_MOST = 256 << 20
+#: The most that a server can be configured to accept. It keeps a wrong file from filling the memory.
+VALUE_BYTES_MOST = 64 << 20
 #: The most that `rm -r` deletes in one transaction.
 BATCH_CHILDREN = 250
 BATCH_BYTES = 64 * 1024
@@ -56,7 +60,9 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
         return None if is_null else os.fsencode(value or "")
     content = file.read(VALUE_BYTES_MOST + 1)
     if len(content) > VALUE_BYTES_MOST:
-        raise click.ClickException(f"the value is larger than {VALUE_BYTES_MOST} bytes")
+        raise click.ClickException(
+            printable(f"{getattr(file, 'name', '-')}: the value is larger than {VALUE_BYTES_MOST} bytes")
+        )
     return content
 
 
@@ -68,7 +74,7 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
 @click.option("-e", "--ephemeral", is_flag=True, help="Keep running; the znode is deleted when this command ends.")
 @click.option("--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help="An ACL entry; repeatable.")
 @json_option
-@connection_options
+@superuser_options
 def create(
     connection: Connection,
     path: str,
@@ -95,7 +101,7 @@ def create(
             created, stat = connection.result(request)
         except NoNodeError as error:
             missing = printable(server_path(connection, parent))
-            raise click.ClickException(f"the parent {missing} does not exist; --parents creates it") from error
+            raise RequestFailed(path, error, f"the parent {missing} does not exist; --parents creates it") from error
         if as_json:
             print_json({"path": created, "stat": stat_fields(Stat(*stat))})
         else:
@@ -131,7 +137,7 @@ def create_path(connection: Connection, client: Any, path: str) -> None:
 @_value_options
 @_version_option
 @json_option
-@connection_options
+@superuser_options
 def set_(
     connection: Connection,
     path: str,
@@ -159,7 +165,7 @@ def set_(
 @click.option("-n", "--dry-run", is_flag=True, help="Only print what would be deleted.")
 @_version_option
 @json_option
-@connection_options
+@superuser_options
 def rm(
     connection: Connection,
     path: str,
@@ -197,10 +203,10 @@ def rm(
                     print_line(each)
             return 0
         if recursive:
-            done = write_each(connection, "deleting", paths, client.delete_async, missing_is_done=True)
+            done = write_each(tree, "deleting", paths, client.delete_async, missing_is_done=True, may_repeat=True)
         else:
             done = write_each(
-                connection, "deleting", paths, lambda each: client.delete_async(each, version), missing_is_done=force
+                tree, "deleting", paths, lambda each: client.delete_async(each, version), missing_is_done=force
             )
     if as_json:
         print_json({"deleted": in_batches + done})
@@ -215,15 +221,21 @@ def _delete_leaves(tree: LiveTree, parent: str, names: list[str]) -> int:
     The names of a transaction that fails, as when one of them has children, stay in `names`.
     """
     longest = len(server_path(tree.connection, parent).encode()) + max(len(name.encode()) for name in names)
-    size = max(min(BATCH_CHILDREN, BATCH_BYTES // longest), 1)
+    pace = BatchSize(min(BATCH_CHILDREN, BATCH_BYTES // longest), tree.connection.timeout_s)
     left: list[str] = []
+    waiting = iter(names)
     with count_progress("deleting", len(names)) as advance:
-        for start in range(0, len(names), size):
-            batch, transaction = names[start : start + size], tree.client.transaction()
+        while batch := list(islice(waiting, pace.size)):
+            transaction = tree.client.transaction()
             for name in batch:
                 transaction.delete(child_path(parent, name))
-            if any(isinstance(each, Exception) for each in tree.connection.result(transaction.commit_async())):
+            try:
+                if any(isinstance(each, Exception) for each in tree.connection.result(transaction.commit_async())):
+                    left += batch
+            except ConnectionLoss:
+                wait_for_reconnect(tree.connection, tree.client)
                 left += batch
+            pace.adjust()
             advance(len(batch))
     deleted = len(names) - len(left)
     names[:] = left
@@ -231,16 +243,29 @@ def _delete_leaves(tree: LiveTree, parent: str, names: list[str]) -> int:
 
 
 def write_each(
-    connection: Connection, doing: str, paths: Sequence[str], send: Callable[[str], Any], missing_is_done: bool = False
+    tree: LiveTree,
+    doing: str,
+    paths: Sequence[str],
+    send: Callable[[str], Any],
+    *,
+    missing_is_done: bool = False,
+    may_repeat: bool = False,
 ) -> int:
     """Send one write per path, with a progress bar. Returns how many succeeded.
 
     A refusal that concerns one znode is reported, and the others go on. Any other error raises ClickException.
+    With `may_repeat`, the writes go on after a lost connection.
     """
+    connection = tree.connection
+    sent = (
+        ((path, request) for path, (request,), _ in repeated(connection, tree.client, paths, lambda each: [send(each)]))
+        if may_repeat
+        else pipelined(paths, send)
+    )
     done = 0
     blocked: set[str] = set()
     with count_progress(doing, len(paths)) as advance:
-        for path, request in pipelined(paths, send):
+        for path, request in sent:
             with about(path):
                 try:
                     connection.result(request)
@@ -250,7 +275,7 @@ def write_each(
                         done += 1
                         continue
                     if not (path in blocked and isinstance(error, NotEmptyError)):
-                        warn(failure(path, error).message)
+                        warn(connection.explained(tree.client, failure(path, error)).message)
                     blocked.add(path.rpartition("/")[0])
             advance(1)
     return done

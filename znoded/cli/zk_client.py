@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import logging
-import socket
+import os
 import ssl
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, fields
-from functools import wraps
+from functools import cached_property, wraps
 from typing import Any, TypeVar
 
 import click
@@ -21,7 +22,13 @@ from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
 
-from znoded.cli.output import printable
+from znoded.cli.completion import safe_to_offer
+from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, ask_word, connect_causes
+from znoded.cli.kazoo_handler import CLOSED, Handler, Problems
+from znoded.cli.move_notices import ROOT as NOTICES
+from znoded.cli.move_notices import described, is_notice
+from znoded.cli.operator_token import operator_token
+from znoded.cli.output import address_text, printable
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.tree.paths import check_path
@@ -36,7 +43,7 @@ CLOSE_TIMEOUT_S = 3.0
 REFUSALS_PER_HOST = 4
 #: Requests in flight at once.
 WINDOW = 128
-WORD_BYTES_MOST = 1 << 26
+CONNECTION_LOST = (exceptions.ConnectionLoss, exceptions.SessionExpiredError, exceptions.SessionMovedError)
 
 _REASONS = {
     exceptions.NoNodeError: "no such znode",
@@ -50,6 +57,9 @@ _REASONS = {
     exceptions.BadArgumentsError: "BadArguments: a bad path, a request too large, or a secret in the value",
     exceptions.QuotaExceededError: "a quota or a size limit is exceeded",
     exceptions.AuthFailedError: "authentication failed; check --auth",
+    exceptions.SessionClosedRequireSaslError: "the server requires a login: give --auth, or a client certificate",
+    exceptions.ThrottledOpError: "the server is overloaded and did not apply the request; retry",
+    exceptions.UnimplementedError: "the server does not support this request",
     exceptions.ConnectionLoss: "connection lost (server down, or request too large); a write may have been applied",
     exceptions.SessionExpiredError: "the session expired or was closed",
     KazooTimeoutError: "no answer within --timeout; a write may have been applied",
@@ -58,10 +68,19 @@ _REASONS = {
 ERRORS = (exceptions.KazooException, KazooTimeoutError)
 
 
-def failure(path: str, error: BaseException) -> click.ClickException:
+class RequestFailed(click.ClickException):
+    """A request about `path` failed with Kazoo's `error`."""
+
+    def __init__(self, path: str, error: BaseException, reason: str) -> None:
+        super().__init__(printable(f"{path}: {reason}"))
+        self.path = path
+        self.error = error
+
+
+def failure(path: str, error: BaseException) -> RequestFailed:
     """The one line for a request about `path` that failed."""
     known = (reason for kind, reason in _REASONS.items() if isinstance(error, kind))
-    return click.ClickException(printable(f"{path}: {next(known, f'the server answers {type(error).__name__}')}"))
+    return RequestFailed(path, error, next(known, f"the server answers {type(error).__name__}"))
 
 
 @contextmanager
@@ -82,7 +101,7 @@ def checked_path(text: str) -> str:
     return path
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Connection:
     """The values of the connection options."""
 
@@ -94,6 +113,12 @@ class Connection:
     tls_cert: str | None = None
     tls_key: str | None = None
     tls_any_name: bool = False
+    tls_password_file: str | None = None
+    tls_ca_password_file: str | None = None
+    add_auth: tuple[str, ...] = ()
+    kerberos_service: str = "zookeeper"
+    #: Of a member among the hosts, whose operator token makes the session a superuser's.
+    token_dir: str | None = None
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
@@ -119,44 +144,56 @@ class Connection:
             raise click.ClickException(f"--hosts '{printable(hosts)}': {expected} ({error})") from error
         return addresses, chroot
 
+    @property
+    def uses_tls(self) -> bool:
+        """Whether any TLS option is given."""
+        return bool(self.tls or self.tls_ca or self.tls_cert or self.tls_any_name)
+
+    @cached_property
     def tls_context(self) -> ssl.SSLContext | None:
         """None without TLS. Raises ClickException if a file cannot be used."""
         if self.tls_key and not self.tls_cert:
             raise click.ClickException("--tls-key needs --tls-cert")
-        if not (self.tls or self.tls_ca or self.tls_cert or self.tls_any_name):
+        if not self.uses_tls:
             return None
+        from znoded.cli.tls_files import client_context
+        from znoded.net.key_stores import Password, TlsFilesError
+
         try:
-            context = ssl.create_default_context(cafile=self.tls_ca)
-            if self.tls_cert:
-                context.load_cert_chain(self.tls_cert, self.tls_key, password="")
-        except OSError as error:
-            files = ", ".join(filter(None, (self.tls_ca, self.tls_cert, self.tls_key)))
-            raise click.ClickException(f"cannot load {files} as unencrypted PEM: {error.strerror}") from error
+            password = Password(os.environ.get("ZNODED_TLS_PASSWORD", ""), self.tls_password_file).read()
+            ca_password = Password(os.environ.get("ZNODED_TLS_CA_PASSWORD", ""), self.tls_ca_password_file).read()
+            ca_password = ca_password or (password if self.tls_ca == self.tls_cert else "")
+            context = client_context(self.tls_ca, ca_password, self.tls_cert, self.tls_key, password)
+        except TlsFilesError as error:
+            raise click.ClickException(printable(f"cannot load the TLS files: {error}")) from error
         context.check_hostname = not self.tls_any_name
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as Kazoo's own context
         return context
 
     def check(self) -> None:
         """Raises ClickException if an option is wrong."""
-        checked_path(self._parsed()[1] or "/")
-        self.tls_context()
-        self._auth_options()
+        _ = self.chroot, self.tls_context, self._auth_options()
 
-    def _auth_options(self) -> dict[str, object]:
-        if self.auth is None:
-            return {}
-        if self.auth == "kerberos":
-            return {"sasl_options": {"mechanism": "GSSAPI", "service": "zookeeper"}}
-        scheme, _, secret = self.auth.partition(":")
-        user, colon, password = secret.partition(":")
-        if not secret or not secret.isprintable() or (scheme in ("digest", "sasl") and not colon):
-            raise click.ClickException("--auth: expected digest:USER:PASSWORD or sasl:USER:PASSWORD")
-        if scheme != "sasl":
-            return {"auth_data": [(scheme, secret)]}
-        if importlib.util.find_spec("puresasl") is None:
-            raise click.ClickException("SASL needs a library: pip install 'znoded[sasl]'")
-        sasl = {"mechanism": "DIGEST-MD5", "service": "zookeeper", "principal": "zk-sasl-md5"}
-        return {"sasl_options": {**sasl, "username": user, "password": password}}
+    def _auth_options(self) -> dict[str, Any]:
+        options: dict[str, Any] = {"auth_data": []}
+        for auth in filter(None, (self.auth, *self.add_auth)):
+            scheme, _, secret = auth.rstrip("\r\n").partition(":")
+            user, colon, password = secret.partition(":")
+            if scheme in ("kerberos", "sasl") and "sasl_options" in options:
+                raise click.ClickException("a connection has only one SASL or Kerberos login")
+            if scheme == "kerberos":
+                if secret:
+                    raise click.ClickException("--auth kerberos takes no value; --kerberos-service names the service")
+                options["sasl_options"] = {"mechanism": "GSSAPI", "service": self.kerberos_service}
+            elif not secret or not secret.isprintable() or (scheme in ("digest", "sasl") and not colon):
+                raise click.ClickException("--auth: expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos")
+            elif scheme != "sasl":
+                options["auth_data"].append((scheme, secret))
+            elif importlib.util.find_spec("puresasl") is None:
+                raise click.ClickException("SASL needs a library: pip install 'znoded[sasl]'")
+            else:
+                sasl = {"mechanism": "DIGEST-MD5", "service": "zookeeper", "principal": "zk-sasl-md5"}
+                options["sasl_options"] = {**sasl, "username": user, "password": password}
+        return options
 
     @contextmanager
     def open(self, *, in_order: bool = False) -> Iterator[Any]:
@@ -164,48 +201,114 @@ class Connection:
 
         `in_order` tries the hosts in their order. Raises ClickException, also for Kazoo's errors in the block.
         """
-        if self.auth == "kerberos" and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
+        with self._session(self.addresses, in_order) if self.token_dir is None else self._as_operator() as client:
+            yield client
+
+    @contextmanager
+    def _as_operator(self) -> Iterator[Any]:
+        """Each member has a token of its own, so the hosts are tried until one accepts it."""
+        assert self.token_dir is not None
+        token, causes = operator_token(self.token_dir), []
+        for address in self.addresses:
+            with ExitStack() as held:
+                try:
+                    client = held.enter_context(self._session([address], True))
+                except click.ClickException as error:
+                    causes.append(error.message)
+                    continue
+                try:
+                    self.result(client.add_auth_async("operator", token))
+                except exceptions.AuthFailedError:
+                    causes.append(
+                        f"{address_text(*address)} refuses the operator token: --hosts must name the member that has "
+                        "this data directory, which needs znoded 0.4"
+                    )
+                    continue
+                yield client
+                return
+        raise click.ClickException("; ".join(dict.fromkeys(causes)))
+
+    @contextmanager
+    def _session(self, addresses: list[tuple[str, int]], in_order: bool) -> Iterator[Any]:
+        logins = self._auth_options()
+        is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
+        if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
             raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
-        problems = _Problems()
+        handler = Handler(self.tls_context, len(addresses))
+        problems = Problems(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
-        hosts = ",".join(address_text(*address) for address in self.addresses)
+        hosts = ",".join(address_text(*address) for address in addresses)
         client = KazooClient(
             hosts + self.chroot,
             timeout=self.timeout_s,
+            handler=handler,
             randomize_hosts=not in_order,
             connection_retry={"max_tries": -1, "delay": 0.05, "max_delay": 0.5},
             logger=logger,
-            use_ssl=self.tls_context() is not None,
-            ca=self.tls_ca,
-            certfile=self.tls_cert,
-            keyfile=self.tls_key,
-            check_hostname=not self.tls_any_name,
-            **self._auth_options(),
+            **logins,
         )
-        with interrupted_by_sigterm(), about(hosts):
+        with interrupted_by_sigterm():
             try:
-                self._connect(client, hosts, problems)
-                yield client
-            except (click.ClickException, *ERRORS) as error:
+                with about(hosts):
+                    self._connect(client, addresses, problems)
+                    yield client
+            except click.ClickException as error:
                 if problems.has_login_failed:  # Kazoo logs in after it is connected, and then only says "closed"
-                    raise exceptions.AuthFailedError from error
+                    advice = f"run kinit; the servers' principal must be {self.kerberos_service}/HOST"
+                    if is_kerberos:
+                        message = f"{hosts}: Kerberos authentication failed; {advice} (--kerberos-service)"
+                        raise click.ClickException(printable(message)) from error
+                    raise failure(hosts, exceptions.AuthFailedError()) from error
+                if isinstance(error, RequestFailed):
+                    raise self._with_cause(client, addresses, problems, error) from error.error
                 raise
             finally:
                 closing = threading.Thread(target=_close, args=(client,), daemon=True)
                 closing.start()
-                closing.join(CLOSE_TIMEOUT_S)
+                closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
 
-    def _connect(self, client: Any, hosts: str, problems: _Problems) -> None:
+    def _connect(self, client: Any, addresses: list[tuple[str, int]], problems: Problems) -> None:
         is_live = client.start_async()
         deadline_s = time.monotonic() + self.timeout_s
         while not is_live.wait(0.05):
             if problems.has_login_failed:
                 raise exceptions.AuthFailedError
-            if problems.refusals >= REFUSALS_PER_HOST * len(client.hosts) or time.monotonic() >= deadline_s:
-                cause = problems.last or f"no answer within {self.timeout_s:g} s"
-                advice = "check --hosts and the TLS options, and the server's /readyz and log"
-                raise click.ClickException(f"cannot connect to {hosts}: {cause}; {advice}")
+            has_all_failed = len(problems.causes) + len(problems.unresolved) >= len(addresses)
+            is_hopeless = has_all_failed and not {CLOSED, "no answer"} & {*problems.causes.copy().values()}
+            if (is_hopeless and problems.refusals >= REFUSALS_PER_HOST) or time.monotonic() >= deadline_s:
+                raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
+
+    def _with_cause(
+        self, client: Any, addresses: list[tuple[str, int]], problems: Problems, failed: RequestFailed
+    ) -> RequestFailed:
+        if isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
+            deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
+            while not client.connected and time.monotonic() < deadline_s:
+                time.sleep(0.05)
+            if client.connected and not isinstance(failed.error, KazooTimeoutError):
+                return failed  # as after a request that is too large
+            causes = connect_causes(addresses, problems, self.tls_context)
+            if NO_QUORUM in causes or not client.connected:
+                return RequestFailed(failed.path, failed.error, f"{causes}; a write may have been applied")
+        return self.explained(client, failed)
+
+    def explained(self, client: Any, failed: RequestFailed) -> RequestFailed:
+        """A tenant that is moving or has moved is refused with the error codes of other causes."""
+        kinds = (exceptions.NoAuthError, exceptions.NoNodeError, exceptions.NotReadOnlyCallError)
+        tenant = (self.chroot + failed.path).split("/")[1:2]
+        if not isinstance(failed.error, kinds) or not any(tenant):
+            return failed
+        chroot, client.chroot = client.chroot, ""
+        try:
+            with suppress(ValueError, TypeError, *ERRORS):
+                notice = json.loads(self.result(client.get_async(f"{NOTICES}/{tenant[0]}"))[0])
+                is_write = isinstance(failed.error, exceptions.NotReadOnlyCallError)
+                if is_notice(notice) and (is_write or notice["phase"] != "frozen"):
+                    return RequestFailed(failed.path, failed.error, f"tenant {tenant[0]}: {described(notice)}")
+        finally:
+            client.chroot = chroot
+        return failed
 
     def result(self, request: Any) -> Any:
         """The answer to one of Kazoo's `_async` calls. Its plain calls wait for ever for a server that is down."""
@@ -213,43 +316,13 @@ class Connection:
 
     def word(self, address: tuple[str, int], word: bytes) -> str:
         """A server's answer to a four-letter word. Raises OSError."""
-        context = self.tls_context()
-        deadline_s = time.monotonic() + self.timeout_s
-        with (
-            socket.create_connection(address, self.timeout_s) as plain,
-            context.wrap_socket(plain, server_hostname=address[0]) if context else plain as stream,
-        ):
-            stream.sendall(word)
-            answer = bytearray()
-            while len(answer) < WORD_BYTES_MOST and time.monotonic() < deadline_s and (part := stream.recv(1 << 16)):
-                answer += part
-        return answer.decode(errors="replace")
-
-
-class _Problems(logging.Handler):
-    """Keeps what Kazoo logs while it tries to connect."""
-
-    last = ""
-    refusals = 0
-    has_login_failed = False
-
-    def emit(self, record: logging.LogRecord) -> None:
-        message = record.getMessage().removeprefix("Connection dropped: ").removeprefix("socket connection error: ")
-        if not message.startswith("Transition"):
-            self.last = printable(message)
-            self.refusals += any(sign in message for sign in ("refused", "Cannot resolve", "CERTIFICATE"))
-            self.has_login_failed |= message.startswith("AUTH_FAILED")
+        return ask_word(address, word, self.tls_context, self.timeout_s)
 
 
 def _close(client: Any) -> None:
     with suppress(OSError, *ERRORS):  # the session then ends by its timeout
         client.stop()
         client.close()
-
-
-def address_text(host: str, port: int) -> str:
-    """`HOST:PORT`, with an IPv6 address in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def pipelined(items: Iterable[T], send: Callable[[T], Any]) -> Iterator[tuple[T, Any]]:
@@ -277,6 +350,15 @@ _OPTIONS = (
         show_envvar=True,
         help="digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos.",
     ),
+    click.option("--add-auth", metavar="SCHEME:SECRET", multiple=True, help="One more identity, as zkCli's addauth."),
+    click.option(
+        "--kerberos-service",
+        metavar="NAME",
+        envvar="ZNODED_KERBEROS_SERVICE",
+        default="zookeeper",
+        show_default=True,
+        help="The servers' principal is NAME/HOST.",
+    ),
     click.option(
         "--timeout",
         "timeout_s",
@@ -287,9 +369,21 @@ _OPTIONS = (
         help="For connecting, each request, and the session.",
     ),
     click.option("--tls", is_flag=True, envvar="ZNODED_TLS", help="Use TLS. The other TLS options imply it."),
-    click.option("--tls-ca", metavar="FILE", envvar="ZNODED_TLS_CA", help="Trust this CA (PEM), not the system's."),
-    click.option("--tls-cert", metavar="FILE", envvar="ZNODED_TLS_CERT", help="Client certificate (PEM)."),
+    click.option("--tls-ca", metavar="FILE", envvar="ZNODED_TLS_CA", help="Trust only these CAs: PEM, PKCS12, JKS."),
+    click.option("--tls-cert", metavar="FILE", envvar="ZNODED_TLS_CERT", help="Client certificate: PEM, PKCS12, JKS."),
     click.option("--tls-key", metavar="FILE", envvar="ZNODED_TLS_KEY", help="Its private key, if in another file."),
+    click.option(
+        "--tls-password-file",
+        metavar="FILE",
+        envvar="ZNODED_TLS_PASSWORD_FILE",
+        help="The password of that key or store; or set ZNODED_TLS_PASSWORD.",
+    ),
+    click.option(
+        "--tls-ca-password-file",
+        metavar="FILE",
+        envvar="ZNODED_TLS_CA_PASSWORD_FILE",
+        help="The password of the --tls-ca store; or set ZNODED_TLS_CA_PASSWORD.",
+    ),
     click.option("--tls-any-name", is_flag=True, help="Accept a trusted certificate that names another host."),
 )
 
@@ -299,7 +393,9 @@ def connection_options(command: Command) -> Command:
 
     @wraps(command)
     def with_connection(**options: Any) -> int | None:
-        connection = Connection(**{each.name: options.pop(each.name) for each in fields(Connection)})
+        connection = Connection(
+            **{each.name: options.pop(each.name) for each in fields(Connection) if each.name in options}
+        )
         return command(connection=connection, **options)
 
     decorated: Command = with_connection
@@ -308,16 +404,25 @@ def connection_options(command: Command) -> Command:
     return decorated
 
 
+def superuser_options(command: Command) -> Command:
+    """As `connection_options`, and `--data-dir` for the operator token in place of a superuser's login."""
+    text = "The data directory of a member among --hosts: be the superuser by its operator token."
+    token: Command = click.option("--data-dir", "token_dir", metavar="DIRECTORY", help=text)(
+        connection_options(command)
+    )
+    return token
+
+
 def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
     parent, _, start = typed.rpartition("/")
-    given = {each.name: context.params.get(each.name) for each in fields(Connection)}
-    connection = Connection(**{**given, "timeout_s": 2.0})  # type: ignore[arg-type]
+    given = {each.name: value for each in fields(Connection) if (value := context.params.get(each.name))}
+    connection = Connection(**{**given, "timeout_s": 2.0})
     try:
         with connection.open() as client:
             names = connection.result(client.get_children_async(checked_path(parent or "/")))
     except click.ClickException:
         return []
-    return sorted(f"{parent}/{name}" for name in names if name.startswith(start))
+    return safe_to_offer(f"{parent}/{name}" for name in names if name.startswith(start))
 
 
 def path_argument(default: str | None = None) -> Callable[[Command], Command]:

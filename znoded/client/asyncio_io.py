@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from znoded.client.client import Client
 from znoded.client.io import is_readable, keep_alive
+from znoded.client.members import Members
 
 T = TypeVar("T")
 
@@ -79,7 +80,7 @@ class AsyncioIo:
 
 
 def asyncio_client(
-    members: Sequence[tuple[str, int]],
+    members: Members,
     *,
     user: tuple[str, str] | None = None,
     tls: ssl.SSLContext | None = None,

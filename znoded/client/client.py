@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 import random
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import aclosing
-from typing import Any
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import AsyncExitStack, aclosing
+from typing import Any, Self
+from weakref import WeakSet
 
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Exchange, Lines, ProtocolError, basic
 from znoded.client.io import Io, Stream
 from znoded.client.locks import Held, acquire
+from znoded.client.members import Member, Members, parse_members
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.txn import Acl, Txn
 from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded
@@ -32,14 +34,15 @@ IDLE_MOST_S = 30.0
 #: A stream of which nothing is heard for so long is broken: there is a progress line every ten seconds.
 STREAM_TIMEOUT_S = 25.0
 
-Member = tuple[str, int]
-
 
 class Client:
     """Speaks to the members of one cell.
 
-    `members` are (host, port) of their API listeners. `patience_s` is how long it looks for one that answers, from the
-    first failure on: however long a member was waited for before, another one is asked.
+    `members` are their API listeners: "HOST:PORT,...", or a list of such strings or of (host, port). `patience_s` is
+    how long it looks for one that answers, from the first failure on: however long a member was waited for before,
+    another one is asked.
+
+    As an async context manager, it closes its sessions and its connection at the end of the block.
 
     Whatever asks the cell, here or in what is returned from here, raises ApiError when it is refused, and Unavailable
     when no member answered within `patience_s`.
@@ -48,7 +51,7 @@ class Client:
     def __init__(
         self,
         io: Io,
-        members: Sequence[Member],
+        members: Members,
         *,
         user: tuple[str, str] | None = None,
         tls: Any = None,
@@ -56,18 +59,28 @@ class Client:
     ) -> None:
         """`user` is a name with its password, the identity of scheme digest. `tls` is as the io wants it.
 
-        Raises ValueError if there is no member.
+        Raises ValueError if there is no member, or an address is malformed.
         """
-        if not members:
-            raise ValueError("members is empty; give the address of at least one")
         self.io = io
         self.patience_s = patience_s
-        self._members = list(members)
+        self._members = parse_members(members)
         random.shuffle(self._members)
         self._tls = tls
         self._authorization = None if user is None else basic(*user)
         self._idle: tuple[Stream, Exchange] | None = None
         self._idle_since_s = 0.0
+        self._sessions: WeakSet[Session] = WeakSet()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        try:
+            async with AsyncExitStack() as sessions:
+                for session in self._sessions:
+                    sessions.push_async_callback(session.close)
+        finally:
+            self.close()
 
     def close(self) -> None:
         """Close the connection that is kept for the next request."""
@@ -162,7 +175,9 @@ class Client:
             # Nobody knows how old it is: several members may have been asked.
             asked_s = self.io.now_s()
             await self.call("session/keepalive", {"session": answer["session"]})
-        return Session(self, answer["session"], answer["id"], answer["timeout_ms"], asked_s)
+        session = Session(self, answer["session"], answer["id"], answer["timeout_ms"], asked_s)
+        self._sessions.add(session)
+        return session
 
     async def lock(
         self, session: Session, lock: str, *, timeout_s: float = 30.0, value: bytes = b"", acl: Acl | None = None
@@ -336,7 +351,7 @@ class Client:
     async def _connect(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
         host, port = member
         stream = await self.io.within(timeout_s, self.io.connect(host, port, self._tls))
-        return stream, Exchange(f"{host}:{port}", self._authorization)
+        return stream, Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", self._authorization)
 
     def next_member(self, failed: Member) -> None:
         """Ask another member from now on, unless somebody saw to that who failed at the same one."""

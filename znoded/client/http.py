@@ -8,7 +8,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import urlencode
 
-import h11
+try:
+    import h11
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError("znoded.client needs h11: pip install 'znoded[client]'", name="h11") from error
 
 HEADERS_BYTES_MOST = 64 * 1024
 

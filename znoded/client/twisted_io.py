@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 
 from znoded.client.client import Client
 from znoded.client.io import is_readable, keep_alive
+from znoded.client.members import Members
 
 T = TypeVar("T")
 
@@ -120,7 +121,7 @@ class TwistedIo:
 
 def twisted_client(
     reactor: Any,
-    members: Sequence[tuple[str, int]],
+    members: Members,
     *,
     user: tuple[str, str] | None = None,
     tls: Any = None,

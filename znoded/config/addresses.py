@@ -34,11 +34,12 @@ def listener_key(address: str, peer: str) -> str:
     """
     host, port = split_address(address.lower())
     peer_host, _ = split_address(peer.lower())
-    is_local = host in EVERY_INTERFACE or (_is_loopback(host) and not _is_loopback(peer_host))
+    is_local = host in EVERY_INTERFACE or (is_loopback(host) and not is_loopback(peer_host))
     return f"{peer_host if is_local else host}:{port}"
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
+    """Whether only this machine reaches a host."""
     return host == "localhost" or (is_ip_address(host) and ipaddress.ip_address(host.strip("[]")).is_loopback)
 
 

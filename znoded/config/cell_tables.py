@@ -16,13 +16,6 @@ CELLS_MOST = 64
 ANY_TENANT = "{tenant}"
 #: A cell's name appears in URLs and metric labels.
 _CELL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
-_ATTRIBUTE = re.compile(r"(?:\\.|[^\\,+])+")
-
-
-def attributes_of(subject: str) -> list[tuple[str, str]]:
-    """The types and values in a distinguished name of RFC 2253. Escapes are kept."""
-    pairs = (attribute.partition("=") for attribute in _ATTRIBUTE.findall(subject))
-    return [(kind.strip().upper(), value.strip()) for kind, _, value in pairs]
 
 
 def _matching(pattern: str, expected: str) -> Reader:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from znoded.config import values
 from znoded.config.addresses import is_wildcard, listener_key
 from znoded.config.old_ensemble import migration_problems
+from znoded.config.protections import protection_problems
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config
 from znoded.config.several_cells import cell_problems
 from znoded.config.values import Problem, shown, wrong
@@ -22,6 +23,7 @@ def contradictions(config: Config) -> Iterator[Problem]:
     yield from _contradictions_of_listeners(config)
     yield from _contradictions_in_the_cell(config)
     yield from _contradictions_of_protections(config)
+    yield from protection_problems(config)
     yield from migration_problems(config)
     yield from cell_problems(config)
 
@@ -29,10 +31,10 @@ def contradictions(config: Config) -> Iterator[Problem]:
 def _contradictions_of_protections(config: Config) -> Iterator[Problem]:
     for name, table in config.tls_tables.items():
         yield from table.problems(f"{name}.tls")
-        if name not in ("client", "cell") and (getattr(config, name).listen or "").startswith("ssl:"):
+        if name not in ("client", "cluster") and (getattr(config, name).listen or "").startswith("ssl:"):
             yield Problem(f"{name}.listen", f"must be a tcp endpoint, because [{name}.tls] adds the TLS")
     if config.cell.secret and config.cell.secret_file:
-        yield Problem("cell.secret", "is given beside cell.secret_file: give one of them")
+        yield Problem("cluster.secret", "is given beside cluster.secret_file: give one of them")
     if config.audit.file and not config.audit.enabled:
         yield Problem("audit.file", "needs audit.enabled = true")
     if config.auth.kerberos:
@@ -78,7 +80,7 @@ def listeners(config: Config) -> Iterator[tuple[str, str]]:
     for key, endpoints in (("client.listen", config.client.listen), ("client.tls.listen", config.client.tls_listen)):
         yield from ((f"{key}[{index}]", endpoint) for index, endpoint in enumerate(endpoints))
     if config.member in config.cell.members and not config.is_proxy:
-        yield "cell.listen" if config.cell.listen else f"cell.members.{config.member}.peer", config.peer_listen
+        yield "cluster.listen" if config.cell.listen else f"cluster.members.{config.member}.peer", config.peer_listen
     for name in ("admin", "metrics", "api", "proxy"):
         if endpoint := getattr(config, name).listen:
             yield f"{name}.listen", endpoint
@@ -90,21 +92,23 @@ def _contradictions_in_the_cell(config: Config) -> Iterator[Problem]:
     if cell.election_ms < ELECTION_HEARTBEATS * cell.heartbeat_ms:
         least_ms = ELECTION_HEARTBEATS * cell.heartbeat_ms
         yield wrong(
-            "cell.election_ms", f"{cell.election_ms} ms", f"at least {least_ms} ms, {ELECTION_HEARTBEATS} heartbeats"
+            "cluster.election_ms", f"{cell.election_ms} ms", f"at least {least_ms} ms, {ELECTION_HEARTBEATS} heartbeats"
         )
     limits = config.limits
     if members and limits.frame_bytes + limits.identity_bytes_per_connection > CELL_COMMAND_BYTES_MOST:
-        most = f"at most {CELL_COMMAND_BYTES_MOST} bytes in a cell, limits.identity_bytes_per_connection included"
+        most = f"at most {CELL_COMMAND_BYTES_MOST} bytes in a cluster, limits.identity_bytes_per_connection included"
         yield wrong("limits.frame_bytes", f"{limits.frame_bytes} bytes", most)
     if members and config.member not in members:
-        yield Problem("member", f"{config.member} is not in cell.members, which lists {', '.join(map(str, members))}")
+        yield Problem(
+            "member", f"{config.member} is not in cluster.members, which lists {', '.join(map(str, members))}"
+        )
     if members and all(member.role != "voter" for member in members.values()):
         first = min(members)
-        yield wrong(f"cell.members.{first}.role", '"learner"', '"voter" for at least one member')
+        yield wrong(f"cluster.members.{first}.role", '"learner"', '"voter" for at least one member')
     taken: dict[str, str] = {}
     for number, member in members.items():
         for name in ("peer", "client"):
-            key, address = f"cell.members.{number}.{name}", getattr(member, name)
+            key, address = f"cluster.members.{number}.{name}", getattr(member, name)
             if name == "peer" and number != config.member and is_wildcard(address):
                 yield wrong(key, shown(address), "an address at which the other members reach this one")
             if address and (other := taken.setdefault(listener_key(address, member.peer), key)) != key:

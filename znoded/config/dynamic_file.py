@@ -15,6 +15,8 @@ from contextlib import suppress
 
 import javaproperties
 
+from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")
 _CLIENT_PORT_KEY = re.compile(r"(zookeeper\.)?clientPort(Address)?")
@@ -76,8 +78,7 @@ class DynamicFile:
 
 def _read(path: str) -> tuple[str, str]:
     """The text, and the encoding that stores it as it was."""
-    with open(path, "rb") as file:
-        content = file.read()
+    content = read_bytes(path, MAX_TEXT_BYTES)
     encoding = next((name for mark, name in _MARKS.items() if content.startswith(mark)), "latin-1")
     return content.decode(encoding, "surrogateescape"), encoding
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import field
+from enum import Enum, auto
 from typing import Any, TypeVar
 
 from znoded.config.values import Problem, Reader, shown, wrong
@@ -13,17 +14,47 @@ from znoded.config.values import Problem, Reader, shown, wrong
 Section = TypeVar("Section")
 
 
-def key(read: Reader, default: Any = dataclasses.MISSING, **options: Any) -> Any:
+class OnProxy(Enum):
+    """Where a proxy gets the value of a key."""
+
+    OWN = auto()
+    #: From its upstream unless it sets the key itself, so that clients meet the same rules.
+    INHERITED = auto()
+    #: The same, but its own value counts only if it is lower: the key bounds the size of a command.
+    CAPPED = auto()
+    #: Only a member uses it, or the leader decides it for the whole cluster.
+    IGNORED = auto()
+
+
+def key(read: Reader, default: Any = dataclasses.MISSING, *, proxy: OnProxy = OnProxy.OWN, **options: Any) -> Any:
     """A dataclass field that is a key of the configuration; without a default the key must be given."""
-    return field(default=default, metadata={"read": read}, **options)
+    return field(default=default, metadata={"read": read, "proxy": proxy}, **options)
 
 
-def section(kind: type[Any], *, optional: bool = False) -> Any:
-    """A dataclass field that is a table of the configuration; an optional one that is absent is None."""
-    read = section_reader(kind)
+def section(kind: type[Any], *, optional: bool = False, name: str = "", proxy: OnProxy = OnProxy.OWN) -> Any:
+    """A dataclass field that is a table of the configuration; an optional one that is absent is None.
+
+    `name` is what files call the table, if that is not the field's name.
+    """
+    metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind, "name": name}
     if optional:
-        return field(default=None, metadata={"read": read})
-    return field(default_factory=kind, metadata={"read": read})
+        return field(default=None, metadata=metadata)
+    return field(default_factory=kind, metadata=metadata)
+
+
+def name_in_files(declared: dataclasses.Field[Any]) -> str:
+    """What a configuration file calls a key or table."""
+    return declared.metadata.get("name") or declared.name
+
+
+def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
+    """The keys and tables of `kind` with one of these traits, each as its name in files and its attribute path."""
+    for declared in dataclasses.fields(kind):
+        name = name_in_files(declared)
+        if declared.metadata["proxy"] in traits:
+            yield name, declared.name
+        elif inner := declared.metadata.get("kind"):
+            yield from ((f"{name}.{key}", f"{declared.name}.{path}") for key, path in declared_as(inner, *traits))
 
 
 def section_reader(kind: type[Any]) -> Reader:
@@ -42,12 +73,12 @@ def read_section(kind: type[Section], table: object, at: str, problems: list[Pro
         return None
     known_before = len(problems)
     prefix = f"{at}." if at else ""
-    keys = {key.name: key for key in dataclasses.fields(kind)}  # type: ignore[arg-type]
+    keys = {name_in_files(key): key for key in dataclasses.fields(kind)}  # type: ignore[arg-type]
     problems.extend(Problem(f"{prefix}{name}", _unknown(name, keys)) for name in table if name not in keys)
     values = {}
     for name, key in keys.items():
         if name in table:
-            values[name] = key.metadata["read"](table[name], f"{prefix}{name}", problems)
+            values[key.name] = key.metadata["read"](table[name], f"{prefix}{name}", problems)
         elif key.default is dataclasses.MISSING and key.default_factory is dataclasses.MISSING:
             problems.append(Problem(f"{prefix}{name}", f"is missing, [{at}] needs it"))
     return kind(**values) if len(problems) == known_before else None

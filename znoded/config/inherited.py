@@ -8,50 +8,32 @@ from operator import attrgetter
 from typing import Any
 
 from znoded.config.checks import contradictions
+from znoded.config.fields import OnProxy, declared_as
+from znoded.config.laxness import EXPOSURE, exposure_of
 from znoded.config.loading import ConfigError
 from znoded.config.schema import Config
 from znoded.config.values import Problem
 
-INHERITED = (
-    "tick_ms",
-    "cell.heartbeat_ms",
-    "cell.election_ms",
-    "client.reads",
-    "auth.super_digest",
-    "auth.skip_acl",
-    "auth.ensemble_names",
-    "auth.require",
-    "auth.superusers",
-    "audit.enabled",
-    "words.allow",
-    "words.read_only_mode",
-    "limits.frame_bytes",
-    "limits.sessions",
-    "limits.session_timeout_min_ms",
-    "limits.session_timeout_max_ms",
-    "limits.watches_per_session",
-    "limits.watch_bytes_per_session",
-    "limits.identity_bytes_per_connection",
-    "limits.multi_read_bytes",
-)
-#: They bound the size of a command, so a proxy's own value can only lower them.
-ONLY_LOWER = ("limits.frame_bytes", "limits.identity_bytes_per_connection")
+#: Each key with its attribute path, by which the feed of every release names it.
+INHERITED = dict(declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED))
+_CAPPED = dict(declared_as(Config, OnProxy.CAPPED))
 
 
 def settings_of(config: Config) -> dict[str, Any]:
-    """The inherited keys that have a value."""
-    return {key: value for key in INHERITED if (value := attrgetter(key)(config)) is not None}
+    """The inherited keys that have a value, by attribute path; and what a proxy compares its listeners with."""
+    keys = {path: value for path in INHERITED.values() if (value := attrgetter(path)(config)) is not None}
+    return keys | {EXPOSURE: exposure_of(config)}
 
 
 def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, Any]) -> Config:
     """`config` with the values of `settings`, as they come from JSON, but for `own_keys`. Raises ConfigError."""
     problems: list[Problem] = []
-    for key in INHERITED:
-        if key not in settings:
+    for key, path in INHERITED.items():
+        if path not in settings:
             continue
-        value = settings[key]
-        if key not in own_keys or (key in ONLY_LOWER and isinstance(value, int) and value < attrgetter(key)(config)):
-            config = _replaced(config, key.split("."), key, value, problems)
+        value = settings[path]
+        if key not in own_keys or (key in _CAPPED and isinstance(value, int) and value < attrgetter(path)(config)):
+            config = _replaced(config, path.split("."), key, value, problems)
     if problems := problems or list(contradictions(config)):
         raise ConfigError("the proxy's configuration with the settings of its cluster", problems)
     return config

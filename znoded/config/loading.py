@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import errno
 import os
 import re
 import tomllib
@@ -13,8 +14,8 @@ from znoded.config import zoo_cfg
 from znoded.config.checks import contradictions
 from znoded.config.fields import read_section
 from znoded.config.schema import Config
-from znoded.config.text_files import read_text
 from znoded.config.values import Problem
+from znoded.input_files import read_text
 
 
 class ConfigError(ValueError):
@@ -42,8 +43,9 @@ def read_toml(path: str) -> dict[str, object]:
         text = read_text(path)
         return tomllib.loads(text)
     except OSError as error:
-        raise ConfigError(path, [Problem("the file", f"cannot be read: {error.strerror}")]) from error
-    except (ValueError, RecursionError) as error:  # those of TOML and UTF-8 are ValueErrors
+        fault = "is not TOML" if error.errno == errno.EILSEQ else "cannot be read"
+        raise ConfigError(path, [Problem("the file", f"{fault}: {error.strerror}")]) from error
+    except (ValueError, RecursionError) as error:  # those of TOML are ValueErrors
         advice = "; a zoo.cfg is read with --zoo-cfg" if path.endswith((".cfg", ".properties")) else ""
         raise ConfigError(
             path, [Problem("the file", f"is not TOML: {error}{_odd_character(text, error)}{advice}")]
@@ -59,13 +61,15 @@ def _odd_character(text: str, error: Exception) -> str:
     return f"; the character there is U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
 
 
-def load_zoo_cfg(path: str, overrides: Mapping[str, object] | None = None) -> tuple[Config, list[str]]:
+def load_zoo_cfg(
+    path: str, overrides: Mapping[str, object] | None = None, *, as_zookeeper: bool = False
+) -> tuple[Config, list[str]]:
     """Read a ZooKeeper's zoo.cfg, with its JVM flags and JAAS file; the second value is notes for the operator.
 
-    Raises ConfigError.
+    `as_zookeeper` leaves out the settings that ZooKeeper ignores. Raises ConfigError.
     """
     try:
-        imported = zoo_cfg.read(path, overrides or {}, os.environ)
+        imported = zoo_cfg.read(path, overrides or {}, os.environ, as_zookeeper=as_zookeeper)
     except OSError as error:
         raise ConfigError(path, [Problem("the file", f"cannot be read: {error.strerror}")]) from error
     except ValueError as error:
@@ -87,14 +91,25 @@ def parse(
     `origins` names keys as their author wrote them; `problems` are those found so far. Raises ConfigError.
     """
     problems = list(problems or ())
-    merged = _merged(table, overrides or {})
+    if "cell" in table and "cluster" in table:
+        advice = "[cell] is the former name of [cluster], and both are given: move its keys and tables to [cluster]"
+        raise ConfigError(source, [*problems, Problem("cell", advice)])
+    current = {current_name(name): value for name, value in table.items()}
+    merged = _merged(current, {current_name(dotted): value for dotted, value in (overrides or {}).items()})
     config = read_section(Config, merged, "", problems)
     if config:
         problems.extend(contradictions(config))
     if config is None or problems:
         written = (dataclasses.replace(problem, key=_as_written(problem.key, origins or {})) for problem in problems)
+        if "cell" in table:
+            written = (dataclasses.replace(each, key=re.sub(r"^cluster(?=\.|$)", "cell", each.key)) for each in written)
         raise ConfigError(source, list(dict.fromkeys(written)))  # two of our keys may be one of zoo.cfg's
     return config
+
+
+def current_name(dotted: str) -> str:
+    """A dotted key with `cluster` in place of `cell`, the former name of that table."""
+    return re.sub(r"^cell(?=\.|$)", "cluster", dotted)
 
 
 def _as_written(dotted: str, origins: Mapping[str, str]) -> str:

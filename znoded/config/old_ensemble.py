@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
-from znoded.config.addresses import PORT_MOST
+from znoded.config import zoo_cfg
+from znoded.config.addresses import HOST, PORT_MOST
 from znoded.config.schema import Config
 from znoded.config.values import Problem
+from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg import sasl, sources
 from znoded.config.zoo_cfg.servers import WILDCARDS, ServerLine, server_line
 from znoded.config.zoo_cfg.translation import Translation, integer, port, property_boolean, property_integer
@@ -30,12 +34,21 @@ class OldServer:
     clients: tuple[str, ...] = ()
 
     @classmethod
-    def of_line(cls, number: int, line: ServerLine, client_ports: tuple[int, ...] = ()) -> OldServer:
-        """`client_ports` are those that the file gives outside the line."""
+    def of_line(cls, number: int, line: ServerLine, more: Iterable[str] = ()) -> OldServer:
+        """`more` are the client addresses that the file gives outside the line."""
         own = line.host if line.client_host in WILDCARDS else line.client_host
         clients = [f"{own}:{line.client_port}"] if line.client_port else []
-        clients += [f"{line.host}:{each}" for each in client_ports]
-        return cls(number, f"{line.host}:{line.port}", line.observer, tuple(dict.fromkeys(clients)))
+        return cls(number, f"{line.host}:{line.port}", line.observer, tuple(dict.fromkeys([*clients, *more])))
+
+
+@dataclass(frozen=True, slots=True)
+class SharedPort:
+    """`clientPort` or `secureClientPort`: one server's, which those at `hosts` are taken to have too."""
+
+    port: int
+    hosts: tuple[str, ...]
+    #: The host to which that server binds it; empty for every interface.
+    interface: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,18 +69,18 @@ class QuorumTls:
 
 @dataclass(frozen=True, slots=True)
 class OldEnsemble:
-    """`settings` has every key of the file and every JVM flag beside it, without the prefix `zookeeper.`."""
+    """`service` is what `--zoo-cfg` makes of the settings that ZooKeeper uses, but for those of its place."""
 
     servers: tuple[OldServer, ...]
     tick_ms: int = TICK_MS
     init_ticks: int = 10
     sync_ticks: int = 5
-    session_timeouts_ms: tuple[int, int] = (2 * TICK_MS, 20 * TICK_MS)
     max_buffer_bytes: int = MAX_BUFFER_BYTES
     #: User and password for quorum SASL.
     login: tuple[str, str] | None = field(default=None, repr=False)
-    settings: dict[str, str] = field(default_factory=dict, repr=False)
+    service: Translation = field(default_factory=lambda: Translation("", {}), repr=False)
     tls: QuorumTls | None = None
+    shared_ports: tuple[SharedPort, ...] = ()
 
 
 class EnsembleError(ValueError):
@@ -76,23 +89,24 @@ class EnsembleError(ValueError):
 
 def read_ensemble(path: str) -> OldEnsemble:
     """Raises EnsembleError."""
-    file = Translation(path, {})
+    file = Translation(path, {}, as_zookeeper=True)
     try:
         sources.collect(file, {})
+        file.problems = [problem for problem in file.problems if problem.key == "dynamicConfigFile"]
+        servers, shared_ports = _servers(file)
+        service = zoo_cfg.read_service(path, max(servers, key=lambda each: bool(each.clients)).number if servers else 0)
     except (OSError, ValueError) as error:
         raise EnsembleError(f"{path} cannot be read: {sources.reason(error)}") from error
-    file.problems = [problem for problem in file.problems if problem.key == "dynamicConfigFile"]
-    tick_ms = _positive(file, "tickTime", TICK_MS)
     ensemble = OldEnsemble(
-        tuple(_servers(file)),
-        tick_ms,
+        servers,
+        _positive(file, "tickTime", TICK_MS),
         _positive(file, "initLimit", 10),
         _positive(file, "syncLimit", 5),
-        (_positive(file, "minSessionTimeout", 2 * tick_ms), _positive(file, "maxSessionTimeout", 20 * tick_ms)),
-        file.get("jute.maxbuffer", property_integer) or MAX_BUFFER_BYTES,
+        max(file.get("jute.maxbuffer", property_integer) or 0, 0) or MAX_BUFFER_BYTES,
         _login(file),
-        {key: setting.value for key, setting in file.settings.items()},
+        service,
         _tls(file),
+        shared_ports,
     )
     if file.problems:
         raise EnsembleError(f"{path}: {'; '.join(map(str, file.problems))}")
@@ -113,11 +127,18 @@ def migration_problems(config: Config) -> Iterator[Problem]:
     except EnsembleError as error:
         yield Problem(KEY, str(error))
         return
+    required = ensemble.service.result("auth.require")
+    if required and not config.auth.require and not is_znoded_directory(config.data_dir):
+        yield Problem(
+            "auth.require",
+            f"is not set, and ZooKeeper requires a login ({ensemble.service.origins['auth.require']}); it believes the "
+            f"cluster, so anybody could use it through this member. Set auth.require = {json.dumps(required)}",
+        )
     taken = {server.number % 256 for server in ensemble.servers}
     if both := sorted(taken & {config.member, *config.cell.members}):
         free = next((number for number in range(101, 255) if number not in taken), 101)
         yield Problem(
-            "member" if both == [config.member] else "cell.members",
+            "member" if both == [config.member] else "cluster.members",
             f"{', '.join(map(str, both))} is also a ZooKeeper server id in {config.migrate.zoo_cfg}, so that session "
             f"ids could collide; number the members differently, for example from {free}",
         )
@@ -128,9 +149,32 @@ def _positive(file: Translation, key: str, default: int) -> int:
     return value if value is not None and value > 0 else default
 
 
-def _servers(file: Translation) -> Iterator[OldServer]:
+def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort, ...]]:
     """The file is one server's. The others are taken to have the same ports, unless their lines say otherwise."""
-    plain, secure = file.get("clientPort", port), file.get("secureClientPort", port)
+    lines = dict(_lines(file))
+    more: dict[int, list[str]] = {number: [] for number in lines}
+    shared = []
+    without_port = [number for number, line in lines.items() if not line.client_port]
+    for key, numbers in (("clientPort", without_port), ("secureClientPort", list(lines))):
+        client_port, interface = file.get(key, port), file.get(f"{key}Address", _interface) or ""
+        if client_port and numbers:
+            shared.append(SharedPort(client_port, tuple(lines[number].host for number in numbers), interface))
+            for number in numbers:
+                more[number].append(f"{lines[number].host}:{client_port}")
+            if interface and interface not in shared[-1].hosts:  # whose it is makes no difference
+                more[numbers[0]].append(f"{interface}:{client_port}")
+    return tuple(OldServer.of_line(number, line, more[number]) for number, line in lines.items()), tuple(shared)
+
+
+def _interface(text: str) -> str:
+    """As the host of an address; empty for every interface. To Java an empty name is the loopback interface."""
+    host = f"[{text.strip('[]')}]" if ":" in text else text or "localhost"
+    if not re.fullmatch(f"{HOST}:", f"{host}:"):
+        raise ValueError("a host name or an IP address")
+    return "" if re.fullmatch(r"[\[\]0:.]+", host) else host
+
+
+def _lines(file: Translation) -> Iterator[tuple[int, ServerLine]]:
     for key in file.matching(r"server\.\+?[0-9]{1,18}"):
         line = file.get(key, server_line)
         if line and max(line.port, line.client_port or 0) > PORT_MOST:
@@ -138,8 +182,7 @@ def _servers(file: Translation) -> Iterator[OldServer]:
         elif line and line.host in WILDCARDS:  # a member would dial itself, and find the server's client port closed
             file.refuse(key, f"has the host {line.host}: in this copy, write the host at which the members reach it")
         elif line:
-            ports = (None if line.client_port else plain, secure)
-            yield OldServer.of_line(int(key.removeprefix("server.")), line, tuple(filter(None, ports)))
+            yield int(key.removeprefix("server.")), line
 
 
 def _tls(file: Translation) -> QuorumTls | None:

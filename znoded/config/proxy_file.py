@@ -5,20 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from znoded.config.loading import ConfigError, parse, read_toml
+from znoded.config.fields import OnProxy, declared_as
+from znoded.config.loading import ConfigError, current_name, parse, read_toml
 from znoded.config.schema import MIB, Config
 from znoded.config.values import Problem
 
+#: All of a proxy's history is in memory.
+HISTORY_BYTES = 64 * MIB
 DEFAULTS: Mapping[str, object] = {
     "limits.connections": 0,  # the open file limit decides
     "client.drain_ms": 10_000,
-    "history.bytes": 64 * MIB,  # all of it is in memory
+    "history.bytes": HISTORY_BYTES,
 }
-#: What only a member uses, or what the leader decides for the whole cluster.
-IGNORED = (
-    "member", "data_dir", "log", "backup", "migrate", "tree", "cell.listen", "cell.dynamic_file", "cell.log_tail_bytes",
-    "cell.snapshot_bytes_per_second", "limits.keyspace_bytes", "limits.children_bytes", "limits.acl_entries",
-)  # fmt: skip
 
 
 class ProxyFile(NamedTuple):
@@ -36,7 +34,7 @@ def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
 
 def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], source: str) -> ProxyFile:
     """The same for a file that was read already; messages call it `source`."""
-    own_keys = frozenset((*_dotted(table), *overrides))
+    own_keys = frozenset(map(current_name, (*_dotted(table), *overrides)))
     defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
     config = parse(table, {**defaults, **overrides}, source=source)
     if not config.is_proxy:
@@ -45,7 +43,7 @@ def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], so
     if config.admin.listen and set(config.admin.require) == {"token"}:
         advice = "nobody could log in: a proxy has no operator token; add another scheme, such as digest"
         raise ConfigError(source, [Problem("admin.require", advice)])
-    ignored = [key for key in IGNORED if key in own_keys]
+    ignored = [key for key, _ in declared_as(Config, OnProxy.IGNORED) if key in own_keys]
     notes = [f"a proxy ignores these settings of members: {', '.join(ignored)}"] if ignored else []
     return ProxyFile(config, own_keys, notes)
 

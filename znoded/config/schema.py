@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, fields
 
 from znoded.config import values
 from znoded.config.addresses import endpoint_at, is_ip_address
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
-from znoded.config.fields import key, section, section_reader
+from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
 from znoded.config.values import Problem, shown, wrong
@@ -34,8 +34,8 @@ NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
 class ClientConfig:
     """Where clients connect, and how their reads are answered."""
 
-    listen: tuple[str, ...] = key(values.list_of(values.endpoint, '["tcp:2181"]'), ("tcp:2181",))
-    reads: str = key(values.choice("linearizable", "serializable"), "linearizable")
+    listen: tuple[str, ...] = key(values.list_of(values.endpoint, '["127.0.0.1:2181"]'), ("tcp:2181",))
+    reads: str = key(values.choice("linearizable", "serializable"), "linearizable", proxy=OnProxy.INHERITED)
     #: The load balancers whose connections begin with a PROXY header.
     proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
     #: Over this time a stop closes the connections of ZooKeeper clients and of the native API.
@@ -54,20 +54,22 @@ class ClientConfig:
 class AuthConfig:
     """Who may be whom. `super_digest` is ZooKeeper's superDigest; `sasl_users` are for SASL DIGEST-MD5."""
 
-    super_digest: str | None = key(values.super_digest, None, repr=False)
-    sasl_users: Mapping[str, str] = field(
-        default_factory=dict,
-        metadata={"read": values.table_of(values.password, 'a table of user = "password"')},
-        repr=False,
+    super_digest: str | None = key(values.super_digest, None, repr=False, proxy=OnProxy.INHERITED)
+    sasl_users: Mapping[str, str] = key(
+        values.table_of(values.password, 'a table of user = "password"'), default_factory=dict, repr=False
     )
     #: ZooKeeper's skipACL: every client passes every ACL.
-    skip_acl: bool = key(values.boolean, False)
+    skip_acl: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
     #: The names that a client may give in the auth scheme `ensemble`; none: any.
-    ensemble_names: tuple[str, ...] = key(values.list_of(values.text, '["production"]'), ())
+    ensemble_names: tuple[str, ...] = key(values.list_of(values.text, '["production"]'), (), proxy=OnProxy.INHERITED)
     #: ZooKeeper's enforce.auth: a client needs an identity of one of these schemes; none: it needs none.
-    require: tuple[str, ...] = key(values.list_of(values.choice("sasl", "x509", "digest", "ip"), '["sasl"]'), ())
+    require: tuple[str, ...] = key(
+        values.list_of(values.choice("sasl", "x509", "digest", "ip"), '["sasl"]'), (), proxy=OnProxy.INHERITED
+    )
     #: Identities that pass every ACL, each as SCHEME:NAME.
-    superusers: tuple[str, ...] = key(values.list_of(values.superuser, '["sasl:ops", "x509:CN=ops"]'), ())
+    superusers: tuple[str, ...] = key(
+        values.list_of(values.superuser, '["sasl:ops", "x509:CN=ops"]'), (), proxy=OnProxy.INHERITED
+    )
     kerberos: KerberosConfig | None = section(KerberosConfig, optional=True)
 
     @property
@@ -80,7 +82,7 @@ class AuthConfig:
 class AuditConfig:
     """ZooKeeper's audit log: a line for each write of this member's clients."""
 
-    enabled: bool = key(values.boolean, False)
+    enabled: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
     #: None: the lines go to the member's log.
     file: str | None = key(values.file_path, None)
 
@@ -94,6 +96,8 @@ class AdminConfig:
     require: tuple[str, ...] = key(values.list_of(values.choice(*ADMIN_SCHEMES), '["sasl", "token"]'), ())
     #: Who may log in with `digest` beside the user of `auth.super_digest`, each in the same form.
     digest_users: tuple[str, ...] = key(values.list_of(values.super_digest, '["user:base64"]'), (), repr=False)
+    #: Further names by which browsers and tools call this listener.
+    hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["zk1.example.org"]'), ())
     #: Whether the member starts without this listener if it cannot be opened.
     optional: bool = key(values.boolean, False)
     tls: ServerTlsConfig | None = section(ServerTlsConfig, optional=True)
@@ -121,26 +125,30 @@ class ApiConfig:
 class Limits:
     """All limits. docs/limits.md has what happens at each."""
 
-    frame_bytes: int = key(values.integer(1024, FRAME_BYTES_MOST, "bytes"), 1_048_575)
+    frame_bytes: int = key(values.integer(1024, FRAME_BYTES_MOST, "bytes"), 1_048_575, proxy=OnProxy.CAPPED)
     connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 60)
     connections: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 12_000)
-    sessions: int = key(values.integer(1, INT32_MAX, "sessions"), 100_000)
+    sessions: int = key(values.integer(1, INT32_MAX, "sessions"), 100_000, proxy=OnProxy.INHERITED)
     new_sessions_waiting: int = key(values.integer(1, INT32_MAX, "connections"), 10_000)
-    session_timeout_min_ms: int = key(values.integer(1, INT32_MAX, "ms", zero="two ticks"), 0)
-    session_timeout_max_ms: int = key(values.integer(1, INT32_MAX, "ms", zero="twenty ticks"), 0)
+    session_timeout_min_ms: int = key(values.integer(1, INT32_MAX, "ms", zero="two ticks"), 0, proxy=OnProxy.INHERITED)
+    session_timeout_max_ms: int = key(
+        values.integer(1, INT32_MAX, "ms", zero="twenty ticks"), 0, proxy=OnProxy.INHERITED
+    )
     handshake_timeout_ms: int = key(values.integer(100, HOUR_MS, "ms"), 10_000)
-    watches_per_session: int = key(values.integer(1, INT32_MAX, "watches"), 500_000)
-    watch_bytes_per_session: int = key(values.integer(1024, INT32_MAX, "bytes"), 64 * MIB)
-    identity_bytes_per_connection: int = key(values.integer(1024, INT32_MAX, "bytes"), 8192)
-    multi_read_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 32 * MIB)
+    watches_per_session: int = key(values.integer(1, INT32_MAX, "watches"), 500_000, proxy=OnProxy.INHERITED)
+    watch_bytes_per_session: int = key(values.integer(1024, INT32_MAX, "bytes"), 64 * MIB, proxy=OnProxy.INHERITED)
+    identity_bytes_per_connection: int = key(values.integer(1024, INT32_MAX, "bytes"), 8192, proxy=OnProxy.CAPPED)
+    multi_read_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 32 * MIB, proxy=OnProxy.INHERITED)
     outstanding_per_connection: int = key(values.integer(1, INT32_MAX, "requests"), 1_000)
     outstanding: int = key(values.integer(1, INT32_MAX, "requests"), 20_000)
     outstanding_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)
     outstanding_bytes: int = key(values.integer(65_536, INT32_MAX, "bytes"), 64 * MIB)
     queued_bytes_per_connection: int = key(values.integer(65_536, INT32_MAX, "bytes"), 4 * MIB)
-    children_bytes: int = key(values.integer(1024, INT32_MAX, "bytes"), 32 * MIB)
-    keyspace_bytes: int | None = key(values.integer(4096, 1024 * 1024 * MIB, "bytes", zero="no limit"), None)
-    acl_entries: int = key(values.integer(1, INT32_MAX, "entries"), 1_000)
+    children_bytes: int = key(values.integer(1024, INT32_MAX, "bytes"), 32 * MIB, proxy=OnProxy.IGNORED)
+    keyspace_bytes: int | None = key(
+        values.integer(4096, 1024 * 1024 * MIB, "bytes", zero="no limit"), None, proxy=OnProxy.IGNORED
+    )
+    acl_entries: int = key(values.integer(1, INT32_MAX, "entries"), 1_000, proxy=OnProxy.IGNORED)
     api_connections: int = key(values.integer(1, INT32_MAX, "connections"), 12_000)
     api_connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 250)
     api_unread_bytes: int = key(values.integer(MIB, 1024 * 1024 * MIB, "bytes"), 256 * MIB)
@@ -160,9 +168,11 @@ class TreeConfig:
 class WordsConfig:
     """The four-letter words that are answered; `*` stands for all."""
 
-    allow: tuple[str, ...] = key(values.list_of(values.word, '["ruok", "mntr"]'), HARMLESS_WORDS)
+    allow: tuple[str, ...] = key(
+        values.list_of(values.word, '["ruok", "mntr"]'), HARMLESS_WORDS, proxy=OnProxy.INHERITED
+    )
     #: ZooKeeper's readonlymode.enabled: without a quorum, `srvr`, `stat` and `mntr` report read-only mode.
-    read_only_mode: bool = key(values.boolean, False)
+    read_only_mode: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,19 +225,21 @@ def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int,
 class CellConfig:
     """The members of the cell, by number; none: this member stands alone. What they tell each other, and how."""
 
-    members: Mapping[int, MemberConfig] = field(default_factory=dict, metadata={"read": _read_members})
+    members: Mapping[int, MemberConfig] = key(_read_members, default_factory=dict)
     #: Where this member listens for the others; None: at its own `peer`.
-    listen: str | None = key(values.optional_endpoint, None)
+    listen: str | None = key(values.optional_endpoint, None, proxy=OnProxy.IGNORED)
     #: ZooKeeper's dynamic configuration file, which is rewritten when the membership changes; None: there is none.
-    dynamic_file: str | None = key(values.file_path, None)
+    dynamic_file: str | None = key(values.file_path, None, proxy=OnProxy.IGNORED)
     secret_file: str | None = key(values.secret_file, None)
     #: In place of the file. A zoo.cfg with quorum SASL derives it from the JAAS logins.
     secret: str | None = key(values.secret, None, repr=False)
     tls: CellTlsConfig | None = section(CellTlsConfig, optional=True)
-    heartbeat_ms: int = key(values.integer(1, 60_000, "ms"), 100)
-    election_ms: int = key(values.integer(4, 600_000, "ms"), 1_000)
-    snapshot_bytes_per_second: int = key(values.integer(65_536, INT32_MAX, "bytes", zero="no cap"), 0)
-    log_tail_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
+    heartbeat_ms: int = key(values.integer(1, 60_000, "ms"), 100, proxy=OnProxy.INHERITED)
+    election_ms: int = key(values.integer(4, 600_000, "ms"), 1_000, proxy=OnProxy.INHERITED)
+    snapshot_bytes_per_second: int = key(
+        values.integer(65_536, INT32_MAX, "bytes", zero="no cap"), 0, proxy=OnProxy.IGNORED
+    )
+    log_tail_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB, proxy=OnProxy.IGNORED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,7 +259,7 @@ class ProxyConfig:
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["proxy.example.org"]'), ())
     backlog_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
     #: In place of `upstream`: several cells by name, and which of them a connection goes to.
-    cells: Mapping[str, FollowedCell] = field(default_factory=dict, metadata={"read": read_cells})
+    cells: Mapping[str, FollowedCell] = key(read_cells, default_factory=dict)
     default_cell: str | None = key(values.text, None)
     routes: tuple[RouteConfig, ...] = key(read_routes, ())
 
@@ -271,15 +283,17 @@ class MigrateConfig:
     zoo_cfg: str = key(values.file_path)
     #: Client addresses of the old servers that the file does not give. The cutover checks that they are closed.
     client_addresses: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2181"]'), ())
+    #: Set by `znoded migrate run`: the client ports and the metrics port are ZooKeeper's until it hands them over.
+    in_place: bool = key(values.boolean, False)
 
 
 @dataclass(frozen=True, slots=True)
 class Config:
     """Everything a member is told from outside."""
 
-    member: int = key(values.integer(0, 254, ""), 1)
-    data_dir: str = field(default_factory=lambda: os.path.abspath("znoded-data"), metadata={"read": values.directory})
-    tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000)
+    member: int = key(values.integer(0, 254, ""), 1, proxy=OnProxy.IGNORED)
+    data_dir: str = key(values.directory, default_factory=lambda: os.path.abspath("znoded-data"), proxy=OnProxy.IGNORED)
+    tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000, proxy=OnProxy.INHERITED)
     #: The short waits that make larger batches under load, and SCHED_BATCH.
     batch_delays: bool = key(values.boolean, True)
     client: ClientConfig = section(ClientConfig)
@@ -289,15 +303,15 @@ class Config:
     metrics: MetricsConfig = section(MetricsConfig)
     api: ApiConfig = section(ApiConfig)
     limits: Limits = section(Limits)
-    tree: TreeConfig = section(TreeConfig)
+    tree: TreeConfig = section(TreeConfig, proxy=OnProxy.IGNORED)
     words: WordsConfig = section(WordsConfig)
-    log: LogConfig = section(LogConfig)
+    log: LogConfig = section(LogConfig, proxy=OnProxy.IGNORED)
     logging: LoggingConfig = section(LoggingConfig)
     history: HistoryConfig = section(HistoryConfig)
-    cell: CellConfig = section(CellConfig)
+    cell: CellConfig = section(CellConfig, name="cluster")
     proxy: ProxyConfig = section(ProxyConfig)
-    backup: BackupConfig | None = section(BackupConfig, optional=True)
-    migrate: MigrateConfig | None = section(MigrateConfig, optional=True)
+    backup: BackupConfig | None = section(BackupConfig, optional=True, proxy=OnProxy.IGNORED)
+    migrate: MigrateConfig | None = section(MigrateConfig, optional=True, proxy=OnProxy.IGNORED)
 
     @property
     def is_proxy(self) -> bool:
@@ -317,7 +331,7 @@ class Config:
     @property
     def tls_tables(self) -> dict[str, ServerTlsConfig | CellTlsConfig]:
         """Those that there are, by the name of their listener."""
-        tables = {name: getattr(self, name).tls for name in ("client", "cell", "admin", "metrics", "api")}
+        tables = {name_in_files(each): getattr(getattr(self, each.name), "tls", None) for each in fields(self)}
         return {name: table for name, table in tables.items() if table is not None}
 
     @property

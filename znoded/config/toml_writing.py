@@ -8,6 +8,7 @@ from typing import Any
 
 import tomli_w
 
+from znoded.config.fields import name_in_files
 from znoded.config.schema import Config
 
 
@@ -22,7 +23,7 @@ def _table(section: Any) -> dict[str, Any]:
         value = getattr(section, field.name)
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         if value != default:
-            table[field.name] = _value(value)
+            table[name_in_files(field)] = _value(value)
     return table
 
 

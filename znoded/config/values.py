@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import errno
 import ipaddress
 import json
 import os
@@ -13,16 +14,20 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from twisted.internet.endpoints import serverFromString
+from twisted.internet.interfaces import IStreamServerEndpointStringParser
 from twisted.internet.protocol import Factory
+from twisted.plugin import getPlugins
 
-from znoded.config.addresses import HOST, PORT_MOST, is_port
+from znoded.config.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
+from znoded.input_files import read_bytes, read_pem_or_der
+from znoded.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 
 FOUR_LETTER_WORDS = (
     "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "mntr",
     "ruok", "srst", "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
 )  # fmt: skip
 EVERY_WORD = "*"
-ENDPOINT = "a Twisted endpoint string, such as tcp:2181:interface=127.0.0.1"
+ENDPOINT = "HOST:PORT or a Twisted endpoint string, such as 127.0.0.1:2181, [::1]:2181 or tcp:2181"
 HOST_FORM = "the host a name of letters, digits and hyphens between dots, or an IPv6 address in brackets"
 #: The kinds of endpoints that have a port.
 PORT_KINDS = ("tcp", "tcp6", "ssl")
@@ -30,7 +35,8 @@ ALL_INTERFACES = frozenset(("", "0.0.0.0", "::"))
 SHA1_BYTES = 20
 SECRET_BYTES_LEAST = 16
 SECRET_BYTES_MOST = 4096
-STORE_BYTES_MOST = 16 << 20
+_SECRET = f"a secret of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes"
+_UNITS = {"ms": (duration_ms, DURATION_FORM), "bytes": (size_bytes, SIZE_FORM)}
 #: The magic number of JKS, or the long DER sequence of PKCS12.
 _STORE_HEAD = re.compile(rb"\xfe\xed\xfe\xed|\x30[\x80-\x84]")
 
@@ -115,15 +121,22 @@ def place_of(endpoint: str) -> Place | None:
 
 
 def integer(least: int, most: int, unit: str, *, zero: str | None = None) -> Reader:
-    """A whole number of `unit`, or of nothing; `zero`, when given, says what an additional 0 means."""
+    """A whole number of `unit`, or of nothing; `zero`, when given, says what an additional 0 means.
+
+    One of `ms` or `bytes` may also be a text with a unit.
+    """
+    expected = f"a whole number from {least} to {most}{unit and f', in {unit}'}" + (f", or 0: {zero}" if zero else "")
 
     def convert(value: object) -> int:
+        if isinstance(value, str) and unit in _UNITS and re.search("[0-9]", value):
+            parse, form = _UNITS[unit]
+            if (value := parse(value)) is None:
+                raise ValueError(f"{expected}; or, in quotes, {form}")
         if isinstance(value, int) and not isinstance(value, bool) and (least <= value <= most or (zero and value == 0)):
             return value
         raise ValueError
 
-    unit = unit and f", in {unit}"
-    return _reader(convert, f"a whole number from {least} to {most}{unit}" + (f", or 0: {zero}" if zero else ""))
+    return _reader(convert, expected)
 
 
 def choice(*choices: str) -> Reader:
@@ -193,8 +206,7 @@ def pem_content(path: str) -> bytes | None:
 
 def _content(path: str, kind: str) -> bytes:
     try:
-        with open(path, "rb") as file:
-            return file.read(STORE_BYTES_MOST)
+        return read_pem_or_der(path)
     except OSError as error:
         raise ValueError(f"a readable {kind} ({path}: {error.strerror})") from error
 
@@ -202,18 +214,16 @@ def _content(path: str, kind: str) -> bytes:
 def read_secret(path: str) -> bytes:
     """The secret in a file, without the space around it. Raises ValueError with what would be right."""
     try:
-        with open(path, "rb") as file:
-            mode = os.fstat(file.fileno()).st_mode
-            content = file.read(SECRET_BYTES_MOST + 1)
+        mode = os.stat(path).st_mode
+        secret = read_bytes(path, SECRET_BYTES_MOST).strip()
     except OSError as error:
-        raise ValueError(f"the path of a readable file ({path}: {error.strerror})") from error
+        raise ValueError(f"a file with {_SECRET} ({path}: {error.strerror})") from error
     if mode & (stat.S_IWOTH if _is_container_secret(path) else stat.S_IRWXO):
         raise ValueError(
             f"a file that only its owner and group may use, but its mode is {stat.S_IMODE(mode):04o}: chmod 600 {path}"
         )
-    secret = content.strip()
-    if len(content) > SECRET_BYTES_MOST or len(secret) < SECRET_BYTES_LEAST:
-        raise ValueError(f"a file with a secret of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes")
+    if len(secret) < SECRET_BYTES_LEAST:
+        raise ValueError(f"a file with {_SECRET}")
     return secret
 
 
@@ -234,7 +244,11 @@ def _secret_file(value: object) -> str:
 
 def _readable_file(value: object) -> str:
     path = _path(value)
-    _content(path, "file")
+    try:
+        read_bytes(path, 0)
+    except OSError as error:
+        if error.errno != errno.EFBIG:  # the limit is for whoever uses the file
+            raise ValueError(f"a readable file ({path}: {error.strerror})") from error
     return path
 
 
@@ -264,8 +278,25 @@ def _boolean(value: object) -> bool:
     raise ValueError
 
 
+def _as_endpoint(text: str) -> str:
+    """The endpoint string of HOST:PORT, or of :PORT for every interface. `tcp:2181` and its like stay endpoints."""
+    match = re.fullmatch(rf"({HOST})?:([0-9]+)", text)
+    host = match and match[1] or ""
+    if not match or _is_endpoint_kind(host.lower()) or (host.startswith("[") and not is_ip_address(host)):
+        return text
+    return endpoint_at(match[2], host)
+
+
+def _is_endpoint_kind(name: str) -> bool:
+    if name in (*PORT_KINDS, "unix"):
+        return True
+    if name == "localhost" or not re.fullmatch(r"[\w-]+", name):  # the search for plugins is slow
+        return False
+    return any(parser.prefix.lower() == name for parser in getPlugins(IStreamServerEndpointStringParser))
+
+
 def _endpoint(value: object) -> str:
-    text = _text(value)
+    text = _as_endpoint(_text(value))
     kind, _, rest = text.partition(":")
     port = rest.partition(":")[0]
     try:
@@ -279,7 +310,7 @@ def _endpoint(value: object) -> str:
 
 
 def _tls_endpoint(value: object) -> str:
-    if _text(value).partition(":")[0] in ("tcp", "tcp6", "unix"):
+    if _as_endpoint(_text(value)).partition(":")[0] in ("tcp", "tcp6", "unix"):
         return _endpoint(value)
     raise ValueError
 
@@ -350,7 +381,7 @@ boolean = _reader(_boolean, "true or false")
 directory = _reader(_path, "the path of a directory")
 file_path = _reader(_path, "the path of a file")
 endpoint = _reader(_endpoint, ENDPOINT)
-tls_endpoint = _reader(_tls_endpoint, "a tcp, tcp6 or unix endpoint string, such as tcp:2281")
+tls_endpoint = _reader(_tls_endpoint, "HOST:PORT, or a tcp, tcp6 or unix endpoint string, such as tcp:2281")
 optional_endpoint = _reader(_optional_endpoint, f'{ENDPOINT}, or "" for none')
 text = _reader(_text, "a non-empty string")
 password = _reader(_text, "a non-empty string", secret=True)

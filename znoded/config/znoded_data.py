@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import os
 
+from znoded.volume import contents_of
+
+#: In the directory of `znoded serve --members`.
+MEMBER_FILES = "member-*/member.toml"
 _META_BYTES_MOST = 4096
 
 
@@ -24,6 +28,6 @@ def is_cluster_directory(path: str) -> bool:
 def holds_its_log(path: str) -> bool:
     """Whether the log is already in the data directory, where it stays whatever `log.dir` says."""
     try:
-        return bool(os.listdir(os.path.join(path, "log")))
+        return bool(contents_of(os.path.join(path, "log")))
     except OSError:
         return False

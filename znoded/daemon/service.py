@@ -2,28 +2,29 @@
 
 from __future__ import annotations
 
+import errno
 import sys
 from collections.abc import Callable
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, final
 
 from twisted.application.service import MultiService, Service
-from twisted.internet.defer import CancelledError, Deferred, gatherResults, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.api.site import ApiSite
 from znoded.config import Config
-from znoded.daemon.options import FrontEndOptions
+from znoded.config.checks import listeners
+from znoded.config.values import place_of
+from znoded.daemon.features import Feature, drain_features, start_features, stop_features
+from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
 from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
 from znoded.net.garbage_collection import GarbageCollection
-from znoded.net.listen import Listener
 from znoded.net.process import ProcessService
 from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor_types import Reactor
 from znoded.net.supervisor import Supervisor
-from znoded.server.drain import Drainable
-from znoded.server.feed.listener import listen_for_proxies
-from znoded.server.front_end import FrontEnd
-from znoded.workers.pool import Pool
 
 log = Logger()
 
@@ -44,67 +45,73 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     return service
 
 
-class FrontEndService(Service):
-    """Runs a front end with its native API and its port for proxies, and ends the process when it cannot start."""
+def _advice_on_busy_port(error: object, config: Config) -> str:
+    """A sentence with the setting that chooses another port; nothing for any other error."""
+    if isinstance(error, CannotListenError) and getattr(error.socketError, "errno", None) == errno.EADDRINUSE:
+        for item, endpoint in listeners(config):
+            if (place := place_of(endpoint)) and place.port == error.port:
+                key = item.partition("[")[0]
+                option = "".join(f"--{name} HOST:PORT or " for name in OVERRIDDEN if OVERRIDDEN[name] == key)
+                return f" Stop the program that uses port {error.port}, or choose another with {option}the key {key}."
+    return ""
 
-    #: What messages call it.
-    kind: str
-    _front_end: FrontEnd
 
-    def __init__(self, config: Config, reactor: Any, supervisor: Supervisor | None) -> None:
+@dataclass(frozen=True)
+class Process:
+    """What the service gives to the function that makes its features."""
+
+    config: Config
+    reactor: Reactor
+    supervisor: Supervisor
+    garbage: GarbageCollection
+    #: Ends the process, for a start that went on in the background and has failed.
+    failed: Callable[[Failure], None]
+    #: Logs the reason, stops all features, calls the second argument, and starts new ones.
+    restart: Callable[[str, Callable[[], None]], None]
+
+
+@final
+class ServerService(Service):
+    """Runs the features of a member or a proxy, and ends the process when they cannot start."""
+
+    def __init__(
+        self,
+        kind: str,
+        config: Config,
+        assemble: Callable[[Process], list[Feature]],
+        reactor: Reactor,
+        supervisor: Supervisor | None = None,
+    ) -> None:
+        """`kind` is what messages call it."""
+        self._kind = kind
+        self._assemble = assemble
         self._config = config
         self._reactor = reactor
         self._supervisor = supervisor or Supervisor()
         self._garbage = GarbageCollection(reactor)
-        self._pool: Pool | None = None
-        self._api: ApiSite | None = None
-        self._api_port: Listener | None = None
-        self._proxy_port: Listener | None = None
+        self._features: list[Feature] = []
         self._starting: Deferred[None] | None = None
         self._closing: Deferred[None] | None = None
-
-    async def _start(self) -> None:
-        """Start the front end and all else, then `_open_ports`."""
-        raise NotImplementedError
-
-    async def _close(self) -> None:
-        """End `_starting`, then stop all that has started, with `_stop_front_end`."""
-        raise NotImplementedError
 
     def startService(self) -> None:
         """Begin to start; the reactor has to run before a failure can stop it."""
         super().startService()  # type: ignore[no-untyped-call]
         self._supervisor.starting()
-        self._garbage.start()
         self._reactor.callWhenRunning(self._begin)
 
     def _begin(self) -> None:
-        self._starting = Deferred.fromCoroutine(self._start())
-        self._starting.addErrback(self._failed)
+        if self.running:
+            self._closing = None
+            self._starting = Deferred.fromCoroutine(self._start())
+            self._starting.addErrback(self._failed)
 
-    def _make_pool(self, *front_ends: FrontEnd) -> None:
-        """As soon as the front ends are made."""
-        self._pool = Pool(self._reactor, self._config, front_ends) if self._config.client.workers else None
-
-    def _with_workers(self, readiness: Callable[[], Deferred[str]]) -> Callable[[], Deferred[str]]:
-        return lambda: readiness().addCallback(lambda fault: fault or self._workers_fault())
-
-    def _workers_fault(self) -> str:
-        return self._pool.fault if self._pool else ""
-
-    async def _start_workers(self) -> None:
-        """Just before the front ends start."""
-        if self._pool:
-            await self._pool.start()
-
-    async def _open_ports(self) -> None:
-        """The last step of the start."""
-        self._proxy_port = await listen_for_proxies(self._reactor, self._config, self._front_end.feed)
-        if self._config.api.listen:
-            self._api = ApiSite(self._front_end, self._reactor)
-            self._api.start()
-            self._api_port = await self._api.listen(self._config.api.listen)
+    async def _start(self) -> None:
+        process = Process(self._config, self._reactor, self._supervisor, self._garbage, self._failed, self._restart)
+        self._features = self._assemble(process)
+        await start_features(self._features)
         self._garbage.freeze()
+        for line in (line for feature in reversed(self._features) for line in feature.announce()):
+            log.info("{line}", line=line)
         self._supervisor.started("running")
 
     def _failed(self, failure: Failure) -> None:
@@ -112,8 +119,9 @@ class FrontEndService(Service):
         if failure.check(CancelledError):
             return  # by `_stop`
         if failure.type.__module__ == "builtins" and not failure.check(OSError):
-            log.failure("the {kind} cannot start", failure, kind=self.kind)
-        exit_in_failure(self._reactor, f"the {self.kind} cannot start: {failure.getErrorMessage()}")
+            log.failure("the {kind} cannot start", failure, kind=self._kind)
+        cause = failure.getErrorMessage() + _advice_on_busy_port(failure.value, self._config)
+        exit_in_failure(self._reactor, f"the {self._kind} cannot start: {cause}")
 
     def stopService(self) -> Deferred[None]:
         """Send the clients elsewhere, finish what was begun for them, then close the admin listener."""
@@ -126,27 +134,26 @@ class FrontEndService(Service):
         stopped = limit_stop(self._reactor, drain_s)
         try:
             if drain_s and self._closing is None:
-                await self._close_ports()
-                draining = self._drain(list(self._api.open_channels) if self._api else [])
-                if self._pool and self._front_end.is_draining:
-                    draining = gatherResults([draining, self._pool.drain()]).addCallback(lambda _both: None)
-                await until_next_signal(self._reactor, draining)
+                await until_next_signal(self._reactor, drain_features(self._features))
             await (self._closing or self._close())
         finally:
             stopped()
 
-    def _drain(self, api_connections: list[Drainable]) -> Deferred[None]:
-        return self._front_end.drain(api_connections)
+    async def _close(self) -> None:
+        if self._starting:
+            if any(feature.may_wait() for feature in self._features):
+                self._starting.cancel()
+            await self._starting
+        await stop_features(self._features)
 
-    async def _close_ports(self) -> None:
-        ports, self._api_port, self._proxy_port = (self._api_port, self._proxy_port), None, None
-        for port in filter(None, ports):
-            await port.stopListening()
+    def _restart(self, why: str, meanwhile: Callable[[], None]) -> None:
+        def start_again(_closed: None) -> None:
+            for feature in self._features:
+                feature.disconnect()
+            meanwhile()
+            self._begin()
 
-    async def _stop_front_end(self) -> None:
-        await self._close_ports()
-        if self._api:
-            await self._api.stop()
-        if self._pool:
-            await self._pool.stop()
-        await maybeDeferred(self._front_end.stop)
+        if self.running and self._closing is None:
+            log.warn("{why}", why=why)
+            self._closing = Deferred.fromCoroutine(self._close())
+            self._closing.addCallback(start_again).addErrback(self._failed)

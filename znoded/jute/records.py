@@ -5,7 +5,8 @@ Strings are their UTF-8 bytes; None is null. Those of multi and multiRead are in
 
 from __future__ import annotations
 
-from typing import Annotated, NamedTuple
+import struct
+from typing import Annotated, NamedTuple, Self
 
 from znoded.jute.fields import (
     Boolean,
@@ -26,6 +27,9 @@ from znoded.jute.primitives import Reader, encode_int, encode_ustring
 # ------------------------------------------------------------------------------------------------ handshake and headers
 
 
+_CONNECT_NUMBERS = struct.Struct(">iqiq")
+
+
 @record
 class ConnectRequest(Record):
     """The first payload of a client. `session_id` 0 asks for a new session; `read_only` None: the byte is left out."""
@@ -36,6 +40,14 @@ class ConnectRequest(Record):
     session_id: Long
     password: Buffer
     read_only: TrailingBoolean = None
+
+    @classmethod
+    def decode(cls, reader: Reader) -> Self:
+        """As for any record, with the numbers in one step: every new connection comes by."""
+        version, last_zxid_seen, timeout_ms, session_id = reader.unpack(_CONNECT_NUMBERS)
+        password = reader.buffer()
+        read_only = reader.boolean() if reader.remaining else None
+        return cls(version, last_zxid_seen, timeout_ms, session_id, password, read_only)
 
 
 @record

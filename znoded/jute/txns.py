@@ -8,6 +8,7 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple, TypeAlias
 
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import ACL_VECTOR, Acl
@@ -19,7 +20,7 @@ DIGEST_VERSION = 2
 NEXT_CVERSION = -1
 _DIGEST = struct.Struct(">iq")
 _MULTI_ITEM_BYTES = 8
-_CREATES = frozenset((Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL))
+_CREATES = ops_with(Trait.CREATE)
 
 
 class Create(NamedTuple):

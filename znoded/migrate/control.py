@@ -2,33 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger
 
-from znoded.config.old_ensemble import OldServer
+from znoded.access.viewer import Viewer
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.migrate.checks import Check, Judgement, Problem, judge
+from znoded.migrate.comparison import Comparison
 from znoded.migrate.convert import to_snapshot
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.exporter import export_report, why_not_exportable
 from znoded.migrate.follower import Connect, Follower, Offload
-from znoded.migrate.old_servers import config_text, decode_servers, merged
+from znoded.migrate.old_ports import WATCH_S, OldPorts
+from znoded.migrate.old_servers import config_text, retreat_targets
+from znoded.migrate.probe import Prober
+from znoded.migrate.redaction import without_hidden_paths
+from znoded.migrate.rehearsal import Result, judge_rehearsal
 from znoded.migrate.rounds import Rounds
-from znoded.migrate.status import Status, status_of
-from znoded.migrate.survey import Survey
+from znoded.migrate.status import Status, problems_of, status_of
+from znoded.migrate.stragglers import stragglers_of
+from znoded.migrate.survey import Report, Survey, Surveyed, host_of
 from znoded.migrate.tree_copy import copy_of
 from znoded.migrate.verify import Verdict, verify
+from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
-from znoded.server.member import Member
-from znoded.status.figures import Counter, Figure, Gauge
+from znoded.server.availability import Availability
+from znoded.server.state import ServerState
+from znoded.server.subscribers import Subscribers
+from znoded.tree.acl import SUPER
 from znoded.tree.lock_delay import MAX_DELAY_MS
 from znoded.tree.migration import commands
 from znoded.tree.migration.state import Migration, Phase
+from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
@@ -36,14 +48,16 @@ log = Logger()
 TIMEOUT_S, LOOK_S = 20.0, 0.01
 #: The leader compares digests so often, and less often for a large tree: that takes a thread some seconds.
 DIGEST_CHECK_S, DIGEST_ZNODES_PER_S = 30.0, 3_000
+_OPERATOR = Viewer((SUPER,))
 
 
 class StepRefused(MigrationError):
-    """Nothing was changed. `blockers` are the reasons, where there are several."""
+    """Nothing was changed. If checks failed, `blockers` are their problems, which `failed_checks` has by name."""
 
-    def __init__(self, message: str, blockers: list[str] | None = None) -> None:
+    def __init__(self, message: str, judgement: Judgement | None = None) -> None:
         super().__init__(message)
-        self.blockers = blockers or []
+        self.blockers = judgement.blockers if judgement else []
+        self.failed_checks = judgement.failed if judgement else {}
 
 
 class OutcomeUnknown(MigrationError):
@@ -51,152 +65,218 @@ class OutcomeUnknown(MigrationError):
 
 
 class Control:
-    """`follower` is None at a member without `[migrate]`."""
+    """`follower` is None at a member without `[migrate]`. The default `prober` knows neither DNS nor this cluster."""
 
     def __init__(
-        self, member: Member, reactor: Any, follower: Follower | None, connect: Connect, offload: Offload
+        self,
+        state: ServerState,
+        availability: Availability,
+        replica: Replica,
+        notes: Subscribers[[bytes]],
+        reactor: Reactor,
+        follower: Follower | None,
+        connect: Connect,
+        offload: Offload,
+        prober: Prober | None = None,
     ) -> None:
-        self._member, self._tree, self._reactor = member, member.tree, reactor
+        self._state = state
+        self._availability = availability
+        self._replica = replica
+        self._tree, self._reactor = state.tree, reactor
         self._follower, self._offload = follower, offload
-        self._survey = Survey(member, reactor, follower, connect, self._client_addresses)
+        self._ports = OldPorts(state, follower, prober or Prober(reactor, connect), lambda: replica.leads)
+        self._survey = Survey(state, availability, replica, notes, reactor, follower, self._ports)
+        self._watch = LoopingCall(lambda: Deferred.fromCoroutine(self._ports.watch()))
+        self._watch.clock = reactor
+        self._comparison = Comparison(
+            state.tree, state.config.member, reactor, follower, connect, offload, lambda: self._ports.servers
+        )
         self._verifications = Rounds(self._verify)
         self._timer = LoopingCall(lambda: Deferred.fromCoroutine(self._check_digest()))
         self._timer.clock = reactor
         self._next_check_s = 0.0
-        self._differed_at_zxid = 0
 
     def start(self) -> None:
         if self._follower is not None:
             self._follower.start()
+            self._watch.start(WATCH_S, now=False)
             self._timer.start(DIGEST_CHECK_S, now=False)
 
     def stop(self) -> None:
         if self._follower is not None:
             self._follower.stop()
+        if self._watch.running:
+            self._watch.stop()
         if self._timer.running:
             self._timer.stop()
 
-    def figures(self) -> Iterator[Figure]:
+    def metrics(self) -> Iterator[Metric]:
         """None unless the cell migrates."""
         migration, follower = self._tree.migration, self._follower
         if migration is None:
             return
         for phase in Phase:
-            labels = {"phase": phase.name.lower()}
-            yield Gauge("migration_phase", int(phase is migration.phase), "1 for the phase of the migration", labels)
-        yield Gauge("migration_link_up", int(migration.is_up), "1 while the cell is linked to ZooKeeper's leader")
-        yield Gauge("migration_stray_writes", migration.stray_writes, "Writes that ZooKeeper took after the cutover")
+            is_current = int(phase is migration.phase)
+            yield gauge("migration_phase", is_current, "", "1 for the current phase", PARENT, phase=phase.name.lower())
+        yield gauge("migration_link_up", int(migration.is_up), "", "1 while linked to ZooKeeper's leader", PARENT)
+        strays = migration.stray_writes
+        yield gauge("migration_stray_writes", strays, "writes", "Taken by ZooKeeper after the cutover", PARENT)
+        alarming = len(self._ports.alarming)
+        yield gauge("migration_old_ports_open", alarming, "ports", "Old client ports open after the cutover", PARENT)
         lag = follower.link.backlog if follower and follower.link else 0
-        yield Gauge("migration_lag_txns", lag, "Txns of ZooKeeper that wait for this leader's log")
-        yield Counter("migration_links", follower.link_count if follower else 0, "Links that this member has made")
+        yield gauge("migration_lag_txns", lag, "txns", "Txns of ZooKeeper that wait for this leader's log", PARENT)
+        links = follower.link_count if follower else 0
+        yield counter("migration_links", links, "links", "Links that this member has made", PARENT)
 
     # ---- looking
 
-    async def status(self) -> Status:
-        if not self._member.serving:
-            raise StepRefused("the member is starting or stopping, or waits for the other members of its cell")
-        reports = {} if self._tree.migration is None else await self._survey.reports()
-        status = status_of(self._tree, reports, self._survey.members, self._follower is not None)
+    async def status(self, viewer: Viewer | None = _OPERATOR, waive: Collection[Check] = ()) -> Status:
+        """`viewer` is None for a caller whom the client ports would not serve."""
+        if not self._availability.serving:
+            raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
+        surveyed = None if self._tree.migration is None else await self._survey.look()
+        status = status_of(self._tree, surveyed, self._follower is not None, waive)
+        if surveyed is None:
+            return status
+        if viewer and surveyed.strays.sessions:
+            clients = await self._ports.clients_at(surveyed.serving)
+            status.stragglers = stragglers_of(self._tree, surveyed.strays, clients, surveyed.servers, viewer)
         if status.step == "cutover":
-            status.blockers += (await self._verifications.next()).problems
+            problems = (await self._verifications.next()).problems + self._rehearsed(surveyed.reports).problems
+            hidden = "the verification found problems; a caller who has logged in is told which"
+            status.add(problems if viewer else {Problem(each.check, hidden): 0 for each in problems}, waive)
         return status
 
     async def verify(self) -> Verdict:
         migration = await self._current(Phase.FOLLOWING)
         if not migration.has_whole_tree:
-            raise StepRefused("the cell does not have ZooKeeper's tree yet; znoded migrate status says why")
-        return await self._verifications.next()
+            raise StepRefused("the cluster does not have ZooKeeper's tree yet; znoded migrate status says why")
+        self._comparison.end_back_off()
+        verdict, surveyed = await self._verifications.next(), await self._survey.look()
+        clients = await self._ports.clients_at(surveyed.serving)
+        hosts = surveyed.client_hosts | {session: host_of(address) for session, (address, _) in clients.items()}
+        problems, notes, figures = self._rehearsed(surveyed.reports, hosts)
+        problems += (each for each in problems_of(self._tree, surveyed) if each.check is Check.MEMBERS)
+        servers = await self._comparison.with_every_server()  # last: the others would count its sessions
+        problems, notes = verdict.problems + servers.problems + problems, verdict.notes + servers.notes + notes
+        return replace(verdict, problems=problems, notes=notes, rehearsal=figures)
+
+    def shown_to(self, viewer: Viewer | None, answer: dict[str, object]) -> dict[str, object]:
+        """A status or a verdict, with only the paths that this caller could find by listing."""
+        shown: dict[str, object] = without_hidden_paths(answer, self._tree, viewer)
+        return shown
+
+    def _rehearsed(self, reports: Mapping[int, Report], hosts: Mapping[int, str] | None = None) -> Result:
+        """The members' settings and what they would have refused."""
+        rehearsals = {number: each.rehearsal for number, each in reports.items() if each.rehearsal}
+        result = judge_rehearsal(self._tree, rehearsals, hosts or {})
+        for number in sorted(n for n, each in reports.items() if not each.rehearsal):
+            why = "runs an older version" if reports[number].is_configured else "has no [migrate]"
+            result.problems.append(Problem(Check.SETTINGS, f"member {number} {why}, so its settings are not compared"))
+        return result
 
     async def _verify(self) -> Verdict:
-        migration, ensemble = self._tree.migration, self._follower.ensemble if self._follower else None
-        is_comparable = migration is not None and migration.phase is Phase.FOLLOWING and migration.has_whole_tree
-        digest = migration.digest if migration is not None and is_comparable else None
-        verdict: Verdict = await self._offload(
-            partial(verify, copy_of(self._tree), digest, self._member.config, ensemble)
-        )
+        compared = await self._comparison.with_leader()
+        verdict: Verdict = await self._offload(partial(verify, copy_of(self._tree), compared, self._state.config))
         return verdict
 
     async def _check_digest(self) -> None:
-        """ZooKeeper predicts the digest in a txn before applying it, so one difference is no proof."""
+        """A new leader may lack writes and still send a DIFF. Only a write that its snapshot lacks is a divergence."""
         migration, now_s = self._tree.migration, self._reactor.seconds()
         if migration is None or migration.phase is not Phase.FOLLOWING or not migration.is_up:
             return
-        if not self._member.replica.leads or migration.digest is None or now_s < self._next_check_s:
+        if not self._replica.leads or migration.digest is None or now_s < self._next_check_s:
             return
         self._next_check_s = now_s + len(self._tree.nodes) / DIGEST_ZNODES_PER_S
-        generation, verdict = migration.generation, await self._verifications.next()
-        if verdict.digest != "different":
-            self._differed_at_zxid = 0
-        elif self._differed_at_zxid in (0, verdict.zxid):
-            self._differed_at_zxid = verdict.zxid
-            log.warn("migration: {problem}; it is compared again later", problem=verdict.problems[0])
-        else:
-            self._differed_at_zxid = 0
-            reason = verdict.problems[0].encode()
-            self._member.propose(commands.decision(wall_ms(), commands.DIVERGE, generation, reason))
-
-    def _servers(self) -> list[OldServer]:
-        migration, configured = self._tree.migration, self._follower.ensemble.servers if self._follower else ()
-        return merged(configured, decode_servers(migration.servers) if migration else ())
-
-    def _client_addresses(self) -> list[str]:
-        more = self._member.config.migrate.client_addresses if self._member.config.migrate else ()
-        return list(dict.fromkeys([*(address for server in self._servers() for address in server.clients), *more]))
+        generation, compared = migration.generation, await self._comparison.with_leader()
+        if compared.loss:
+            self._replica.propose([commands.decision(wall_ms(), commands.DIVERGE, generation, compared.loss.encode())])
+        for problem in compared.problems:
+            log.warn("migration: {problem}", problem=problem.text)
 
     # ---- steps
 
-    async def cutover(self, force: bool = False) -> dict[str, object]:
+    async def _pass_checks(self, step: str, waive: Collection[Check], refusal: str) -> tuple[Surveyed, Judgement]:
+        """Run all checks that guard a step. Raises StepRefused unless each passes or is waived."""
+        problems = list((await self._verifications.next()).problems) if step == "cutover" else []
+        if step == "discard" and not self._migration.is_up and not await self._ports.has_leader():
+            problems.append(Problem(Check.OLD_LEADER, "ZooKeeper has no leader to send its tree; start it first"))
+        surveyed = await self._survey.look()  # last: it ages fastest
+        problems = [*problems_of(self._tree, surveyed), *self._rehearsed(surveyed.reports).problems, *problems]
+        judgement = judge((each for each in problems if step in each.check.steps), waive)
+        if judgement.failed:
+            raise StepRefused(refusal, judgement)
+        return surveyed, judgement
+
+    async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
         """`force` skips the checks, and without a link the marker too."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         generation = migration.generation
         if not migration.has_whole_tree:
-            raise StepRefused("the cell does not have a whole tree of ZooKeeper's; znoded migrate status says why")
-        if not force and (blockers := (await self.status()).blockers):
-            raise StepRefused("the cell cannot take over yet", blockers)
+            raise StepRefused("the cluster does not have a whole tree of ZooKeeper's; znoded migrate status says why")
+        if migration.is_holding and not force:
+            raise StepRefused("another cutover is under way; znoded migrate status shows the phase")
+        if migration.board.is_undoing and not force:
+            raise StepRefused("the migration is being undone; finish that with znoded migrate run --undo")
+        judgement = Judgement()
+        if not force:
+            _, judgement = await self._pass_checks("cutover", waive, "the cluster cannot take over yet")
+        # Without a link only a forced command has an effect. With one, forcing it skips the last look at the sessions.
+        is_forced = force or not migration.is_up or Check.SESSIONS in waive
         began_s = self._reactor.seconds()
-        await self._decide(commands.cutover(wall_ms(), generation, force), generation)
+        await self._decide(commands.cutover(wall_ms(), generation, is_forced), generation)
         await self._until(lambda: not self._migration.is_holding)
         if self._migration.phase is not Phase.OWN:
-            why = "a session left the cell" if self._migration.is_up else "the link was lost"
-            raise StepRefused(f"the switch is off, because {why} meanwhile; the cell follows on. Try again")
-        return {"zxid": self._tree.zxid, "took_ms": round((self._reactor.seconds() - began_s) * 1000)}
+            why = "a session left the cluster" if self._migration.is_up else "the link was lost"
+            why = "an undo began" if self._migration.board.is_undoing else why
+            raise StepRefused(f"the switch is off, because {why} meanwhile; the cluster follows on. Try again")
+        took_ms = round((self._reactor.seconds() - began_s) * 1000)
+        return {"zxid": self._tree.zxid, "took_ms": took_ms, "waived_checks": judgement.waived}
 
-    async def retreat(self) -> dict[str, object]:
+    async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Show Curator ZooKeeper's addresses, and make all clients reconnect."""
         migration = await self._current(Phase.FOLLOWING)
-        servers = [server for server in self._servers() if server.clients]
+        servers = [server for server in self._ports.servers if server.clients]
         if not servers:
             raise StepRefused(
                 "no client address of ZooKeeper is known; add them to the file that migrate.zoo_cfg names"
             )
+        surveyed, judgement = await self._pass_checks("retreat", waive, "the clients cannot be sent back yet")
+        if not judgement.waived:
+            servers = retreat_targets(servers, surveyed.serving, surveyed.listed)
         await self._show_config(migration, config_text(servers, self._tree.zxid))
-        return {"addresses": [server.clients[0] for server in servers]}
+        return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
-    async def follow(self, discard: bool = False) -> dict[str, object]:
+    async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
         """End a retreat; with `discard`, take ZooKeeper's tree whatever the cell has."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
-            await self._decide_on(migration, commands.DISCARD, Phase.FOLLOWING)
-        elif migration.phase is Phase.DIVERGED:
-            raise StepRefused("the cell has diverged; --discard drops the writes that only the cell has")
-        else:
-            await self._show_config(migration, None)
+            return await self._checked_decision("discard", waive, commands.DISCARD, Phase.FOLLOWING)
+        if migration.phase is Phase.DIVERGED:
+            raise StepRefused("the cluster has diverged; --discard drops the writes that only the cluster has")
+        await self._show_config(migration, None)
         return {}
 
-    async def finish(self) -> dict[str, object]:
-        await self._decide_on(await self._current(Phase.OWN), commands.FINISH, None)
-        return {}
+    async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
+        """End the migration, and with it the watch over the old servers."""
+        await self._current(Phase.OWN)
+        return await self._checked_decision("finish", waive, commands.FINISH, None)
 
-    async def freeze(self) -> dict[str, object]:
+    async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Stop ordering writes, once no lock-delay keeps a lock. A frozen cell stays so, for another export."""
         await self._caught_up()
         tree = self._tree
         if self._phase not in (None, Phase.OWN, Phase.FROZEN):
-            raise StepRefused(f"the cell is in phase {self._phase_name}: ZooKeeper has the data, and needs no export")
+            raise StepRefused(
+                f"the cluster is in phase {self._phase_name}: ZooKeeper has the data, and needs no export"
+            )
         if tree.level < Level.ONE_ENGINE:
             raise StepRefused("a live export needs every member at version 0.2 or later; finish the upgrade first")
         if why := why_not_exportable(tree):
             raise StepRefused(why)
+        judgement = Judgement()
+        if tree.migration is not None:
+            _, judgement = await self._pass_checks("freeze", waive, "the cluster cannot be frozen yet")
         if self._phase is not Phase.FROZEN:
             try:
                 await self._until(lambda: not tree.kept, MAX_DELAY_MS / 1000 + TIMEOUT_S)
@@ -206,10 +286,11 @@ class Control:
             self._propose(commands.begin(wall_ms(), Phase.FROZEN, term, generation))
             await self._until(lambda: self._generation != generation or bool(tree.kept) or tree.term != term)
             await self._caught_up()
-        self._require(Phase.FROZEN, "the cell changed meanwhile and is not frozen; try again")
+        self._require(Phase.FROZEN, "the cluster changed meanwhile and is not frozen; try again")
         zxid, report = tree.zxid, await self._offload(partial(export_report, copy_of(tree)))
         sizes = {"znodes": len(tree.nodes), "sessions": len(tree.sessions)}
-        return {"zxid": zxid, **sizes, "report": report, "follows": self._follower is not None}
+        follows = self._follower is not None
+        return {"zxid": zxid, **sizes, "report": report, "follows": follows, "waived_checks": judgement.waived}
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
         """The chunks of the export that `freeze` announced. Raises StepRefused as soon as the cell has thawed."""
@@ -218,13 +299,13 @@ class Control:
             if not (chunk := next(chunks, b"")):
                 return
             yield chunk
-        raise StepRefused(f"the cell is not frozen at zxid {zxid:#x}")
+        raise StepRefused(f"the cluster is not frozen at zxid {zxid:#x}")
 
-    async def thaw(self) -> dict[str, object]:
+    async def thaw(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """The operator's word that the export has never served."""
         migration = await self._current(Phase.FROZEN)
-        await self._decide_on(migration, commands.THAW, None if migration.was_finished else Phase.OWN)
-        return {"zxid": self._tree.zxid}
+        outcome = None if migration.was_finished else Phase.OWN
+        return await self._checked_decision("thaw", waive, commands.THAW, outcome) | {"zxid": self._tree.zxid}
 
     # ---- the way through the log
 
@@ -243,7 +324,7 @@ class Control:
     @property
     def _migration(self) -> Migration:
         if self._tree.migration is None:
-            raise StepRefused("this cell is not migrating")
+            raise StepRefused("this cluster is not migrating")
         return self._tree.migration
 
     def _require(self, phase: Phase | None, otherwise: str) -> None:
@@ -254,33 +335,39 @@ class Control:
         await self._caught_up()
         if self._migration.phase not in phases:
             expected = " or ".join(phase.name.lower() for phase in phases)
-            raise StepRefused(f"the cell is in phase {self._phase_name}, and this step is for phase {expected}")
+            raise StepRefused(f"the cluster is in phase {self._phase_name}, and this step is for phase {expected}")
         return self._migration
 
     async def _caught_up(self) -> None:
         """Return when this member has applied all that the cell has committed."""
-        replica, answers = self._member.replica, list[bool]()
-        if self._member.serving and replica.standalone:
+        replica, answers = self._replica, list[bool]()
+        if self._availability.serving and replica.standalone:
             return
-        if self._member.serving:
+        if self._availability.serving:
             replica.confirm_reads(answers.append)
             try:
                 await self._until(lambda: bool(answers))
             except OutcomeUnknown:
                 answers.append(False)
         if True not in answers:
-            raise StepRefused("the cell has no leader, or this member does not reach it; nothing was done")
+            raise StepRefused("the cluster has no leader, or this member does not reach it; nothing was done")
 
     async def _show_config(self, migration: Migration, text: bytes | None) -> None:
         generation = migration.generation
         self._propose(commands.decision(wall_ms(), commands.SHOW_CONFIG, generation, encode_buffer(text)))
         await self._until(lambda: self._generation != generation)
         if (self._migration.own_config is None) != (text is None):
-            raise StepRefused("the cell changed meanwhile; try again")
+            raise StepRefused("the cluster changed meanwhile; try again")
 
-    async def _decide_on(self, migration: Migration, op: int, outcome: Phase | None) -> None:
-        await self._decide(commands.decision(wall_ms(), op, migration.generation), migration.generation)
-        self._require(outcome, "the cell changed meanwhile; see znoded migrate status, and try again")
+    async def _checked_decision(
+        self, step: str, waive: Collection[Check], op: int, outcome: Phase | None
+    ) -> dict[str, object]:
+        """The command has no effect if the phase or the link changes during the checks."""
+        generation = self._generation
+        _, judgement = await self._pass_checks(step, waive, f"the cluster cannot {step} yet")
+        await self._decide(commands.decision(wall_ms(), op, generation), generation)
+        self._require(outcome, "the cluster changed meanwhile; see znoded migrate status, and try again")
+        return {"waived_checks": judgement.waived}
 
     async def _decide(self, command: bytes, generation: int) -> None:
         """Return when the command has had its effect, or cannot have one any more."""
@@ -288,7 +375,7 @@ class Control:
         await self._until(lambda: self._tree.migration is None or self._generation != generation)
 
     def _propose(self, command: bytes) -> None:
-        if not self._member.propose(command):
+        if not self._replica.propose([command]):
             raise StepRefused("the log takes no writes: the disk is full, or the member stops")
 
     async def _until(self, condition: Callable[[], bool], timeout_s: float = TIMEOUT_S) -> None:

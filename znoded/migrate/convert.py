@@ -11,14 +11,23 @@ from collections.abc import Iterator
 from znoded.jute.primitives import INT, encode_buffer
 from znoded.jute.stat import STAT
 from znoded.migrate.snapshot import write_snapshot
-from znoded.migrate.state import CONTAINER_MARK, ROOT, STAT_AT, STORED_STAT, TTL_MARK, TTL_MASK, ZooKeeperState
+from znoded.migrate.state import (
+    CONTAINER_MARK,
+    ROOT,
+    STAT_AT,
+    STORED_STAT,
+    TTL_MARK,
+    TTL_MASK,
+    ZooKeeperState,
+    node_digest,
+)
 from znoded.tree import keyspace, quota
 from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import Session, split_id
+from znoded.tree.sessions import Session, as_long, split_id
 from znoded.tree.tree import Tree
-from znoded.tree.znode import STAT_BYTES, with_data_unnoticed
+from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
 from znoded.tree.zookeeper_password import zookeeper_password
 
 _NO_DATA = encode_buffer(b"")
@@ -66,7 +75,7 @@ def _served_node(tree: Tree, path: bytes, node: bytes) -> bytes:
         tree.created[path] = creates
     data = node[:STAT_AT]
     children = len(tree.children.get(path, ()))
-    cversion = (2 * creates - children + (1 << 31)) % (1 << 32) - (1 << 31)
+    cversion = lead(2 * creates, children)
     return data + STAT.pack(
         czxid, mzxid, ctime, mtime, version, cversion, aversion, owner, len(data) - INT.size, children, pzxid
     )
@@ -84,6 +93,11 @@ def _stored_nodes(tree: Tree) -> Iterator[tuple[bytes, bytes]]:
         path = waiting.pop()
         waiting += tree.children.get(path, ())
         yield path, stored_node(tree, path)
+
+
+def tree_digest(tree: Tree) -> int:
+    """ZooKeeper's digest of the tree, version 2."""
+    return as_long(sum(node_digest(path, stored_node(tree, path)) for path in tree.nodes) % (1 << 64))
 
 
 def stored_node(tree: Tree, path: bytes) -> bytes:

@@ -119,6 +119,9 @@ class ZooKeeperDirectory:
             except Corrupt as error:
                 notes.append(f"{path} is corrupt {error}")
                 continue
+            except MemoryError as error:
+                error.__traceback__ = None  # it holds what was read
+                raise MigrationError(f"{path} is too large for the memory of this process, or corrupt") from None
             state.zxid = zxid
             return Loaded(state, path, notes=[f"{note}; an older snapshot was used" for note in notes]), trailer
         if not self._logs or self._logs[0].zxid not in _FIRST_ZXIDS:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hmac
 import os
 import shutil
+import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,6 +18,7 @@ from znoded.tree.sessions import Session, split_id
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
 from znoded.tree.zookeeper_password import zookeeper_password
+from znoded.volume import contents_of
 from znoded.zab_raft.storage.files import Files
 
 #: ZooKeeper's default `jute.maxbuffer`.
@@ -24,13 +26,23 @@ MAX_BUFFER_BYTES = 0xFFFFF
 #: The top byte of its session ids is what marks a TTL node.
 _TTL_SERVER = 255
 SESSIONS_SHOWN = 50
-_HARMLESS = {"lost+found", "myid"}
 
 
 def check_target(out_dir: str) -> None:
     """Raise MigrationError unless the directory is new or empty: ZooKeeper would mix old files with the export."""
-    if os.path.lexists(out_dir) and (not os.path.isdir(out_dir) or set(os.listdir(out_dir)) - _HARMLESS):
+    if os.path.lexists(out_dir) and (not os.path.isdir(out_dir) or contents_of(out_dir) - {"myid"}):
         raise MigrationError(f"{out_dir} is not an empty directory; name a new or empty one")
+
+
+def check_writable(out_dir: str) -> None:
+    """Raise OSError unless a file can be made in the directory, or where it will be created."""
+    path = Path(out_dir).absolute()
+    place = next(each for each in (path, *path.parents) if os.path.lexists(each))
+    try:
+        with tempfile.TemporaryFile(dir=place) as file:
+            file.write(b"\0")
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(place)) from error
 
 
 def why_not_exportable(tree: Tree) -> str:

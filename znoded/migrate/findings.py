@@ -6,18 +6,19 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from znoded.config import Config
+from znoded.migrate.checks import Check, Problem
 from znoded.migrate.errors import shown
 from znoded.tree.create import CONTAINER
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
 
 
-def findings(tree: Tree, config: Config) -> list[str]:
-    """One line for each kind of problem, with an example and the setting that mends it."""
+def findings(tree: Tree, config: Config) -> list[Problem]:
+    """One for each kind of problem, with an example and the setting that mends it."""
     return [*_acl_schemes(tree, config), *_sizes(tree, config), *_sessions(tree, config)]
 
 
-def _acl_schemes(tree: Tree, config: Config) -> Iterator[str]:
+def _acl_schemes(tree: Tree, config: Config) -> Iterator[Problem]:
     tls = config.client.tls
     remedies = {
         b"sasl": None if config.auth.has_sasl else "set auth.sasl_users",
@@ -29,34 +30,42 @@ def _acl_schemes(tree: Tree, config: Config) -> Iterator[str]:
             paths[scheme].append(path)
     for scheme, found in sorted(paths.items()):
         if remedy := remedies.get(scheme, "znoded has no such scheme, so change these ACLs"):
-            yield _line(found, f"ACL entries of scheme {shown(scheme)}, which no client could match", remedy)
+            what = f"ACL entries of scheme {shown(scheme)}, which no client could match"
+            yield _problem(Check.ACL_SCHEMES, found, what, remedy)
 
 
-def _sizes(tree: Tree, config: Config) -> Iterator[str]:
+def _sizes(tree: Tree, config: Config) -> Iterator[Problem]:
     limits = config.limits
     if large := [path for path, node in tree.nodes.items() if data_bytes_of(node) + len(path) > limits.frame_bytes]:
-        yield _line(large, "values that could be read but not written again", "raise limits.frame_bytes")
+        yield _problem(
+            Check.LIMITS, large, "values that could be read but not written again", "raise limits.frame_bytes"
+        )
     if full := [path for path, size_bytes in tree.children_bytes.items() if size_bytes >= limits.children_bytes]:
-        yield _line(full, "so many children that no more could be created", "raise limits.children_bytes")
+        yield _problem(
+            Check.LIMITS, full, "so many children that no more could be created", "raise limits.children_bytes"
+        )
     if long := [path for path, acl in tree.acls.items() if len(acl) > limits.acl_entries]:
-        yield _line(long, "ACLs that could not be set again", "raise limits.acl_entries")
+        yield _problem(Check.LIMITS, long, "ACLs that could not be set again", "raise limits.acl_entries")
     if not config.tree.ttl_nodes and (timed := [path for path, kind in tree.kinds.items() if kind != CONTAINER]):
-        yield _line(timed, "a TTL, and no new ones could be created", "set tree.ttl_nodes")
+        yield _problem(Check.TTL_NODES, timed, "a TTL, and no new ones could be created", "set tree.ttl_nodes")
     if limits.keyspace_bytes and tree.keyspace_bytes >= limits.keyspace_bytes:
-        yield f"the tree has {tree.keyspace_bytes} bytes, so it could not grow: raise limits.keyspace_bytes"
+        full_tree = f"the tree has {tree.keyspace_bytes} bytes, so it could not grow"
+        yield Problem(Check.LIMITS, f"{full_tree}: raise limits.keyspace_bytes")
 
 
-def _sessions(tree: Tree, config: Config) -> Iterator[str]:
+def _sessions(tree: Tree, config: Config) -> Iterator[Problem]:
     if len(tree.sessions) >= config.limits.sessions:
-        yield f"there are {len(tree.sessions)} sessions, so no new one could be opened: raise limits.sessions"
+        many = f"there are {len(tree.sessions)} sessions, so no new one could be opened"
+        yield Problem(Check.LIMITS, f"{many}: raise limits.sessions")
     least, most = config.session_timeout_min_ms, config.session_timeout_max_ms
     if odd := [session.timeout_ms for session in tree.sessions.values() if not least <= session.timeout_ms <= most]:
-        yield (
+        yield Problem(
+            Check.SESSION_TIMEOUTS,
             f"{len(odd)} sessions have timeouts ({min(odd)} to {max(odd)} ms) outside {least} to {most} ms, and would "
-            "get another one when they reconnect: set limits.session_timeout_min_ms and limits.session_timeout_max_ms"
+            "get another one when they reconnect: set limits.session_timeout_min_ms and limits.session_timeout_max_ms",
         )
 
 
-def _line(paths: list[bytes], problem: str, remedy: str) -> str:
+def _problem(check: Check, paths: list[bytes], what: str, remedy: str) -> Problem:
     count = "1 znode has" if len(paths) == 1 else f"{len(paths)} znodes have"
-    return f"{count} {problem} (such as {shown(min(paths))}): {remedy}"
+    return Problem(check, f"{count} {what} (such as {shown(min(paths))}): {remedy}")

@@ -7,7 +7,6 @@ it again. If it then took writes, there are two histories, and only the operator
 from __future__ import annotations
 
 import os
-from typing import Any
 
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import Factory, Protocol
@@ -21,13 +20,14 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.findings import findings
 from znoded.migrate.importer import Import, Source
 from znoded.net.listen import listen
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.files import Files
 
 log = Logger()
 
 
-async def take_over_zookeeper_data(config: Config, reactor: Any) -> None:
+async def take_over_zookeeper_data(config: Config, reactor: Reactor) -> None:
     """Do what a start has to do about ZooKeeper's files, if there are any. Raises what the functions below raise."""
     if needs_import(config):
         if config.migrate is not None:  # an import beside a running ensemble would be a second writable copy
@@ -44,7 +44,7 @@ def needs_import(config: Config) -> bool:
     return found is not None and not found.superseded
 
 
-async def _check_zookeeper_is_stopped(config: Config, reactor: Any) -> None:
+async def _check_zookeeper_is_stopped(config: Config, reactor: Reactor) -> None:
     """It holds no lock on its files, but it does hold the client port."""
     for endpoint in (*config.client.listen, *config.client.tls_listen):
         try:
@@ -59,7 +59,7 @@ def _import_in_place(config: Config) -> None:
     log.info("importing ZooKeeper's data from {path}", path=config.data_dir)
     os.makedirs(config.data_dir, exist_ok=True)
     imported = Import(Source(config.data_dir, config.log.dir or config.data_dir))
-    for line in (*imported.notes, *findings(imported.tree, config)):
+    for line in (*imported.notes, *(finding.text for finding in findings(imported.tree, config))):
         log.warn("import: {line}", line=line)
     Files().replace(_record_path(config), with_checksum(b"%x\n" % imported.last_zxid))
     imported.write(config.data_dir, beside=set(os.listdir(config.data_dir)) - {"meta", "state", "log"})

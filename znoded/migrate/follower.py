@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from itertools import count
 from typing import Any
 
@@ -17,18 +18,23 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.config.old_ensemble import OldEnsemble
+from znoded.config.old_ensemble import MAX_BUFFER_BYTES, OldEnsemble
 from znoded.jute.txns import Txn
 from znoded.migrate.link import Link, Stage
+from znoded.migrate.listener import MigrationListener
 from znoded.migrate.old_servers import decode_servers
+from znoded.migrate.rehearsal import Rehearsal
 from znoded.migrate.resync import Resync
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls import explained
 from znoded.net.wall_clock import wall_ms
-from znoded.server.member import Member
+from znoded.server.availability import Availability
+from znoded.server.state import ServerState
 from znoded.tree.commands import with_time
 from znoded.tree.migration.commands import LINK_COUNT_BITS, LINK_DOWN, of_link
 from znoded.tree.migration.state import ELSEWHERE, Phase
 from znoded.tree.tree import Tree
+from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
@@ -70,18 +76,35 @@ class _Connection(Protocol):
             if reason.check(ConnectionDone)
             else explained(reason.value or ConnectionDone())
         )
+        if self.link is not None:
+            self._follower.doubt_max_buffer(self.link.largest_unanswered_bytes)
         self._follower.close(self, why)
 
 
 class Follower:
-    """The `Upstream` of a member, and the `Host` of its links."""
+    """The part of a member that talks to ZooKeeper, and the `Host` of its links."""
 
-    def __init__(self, member: Member, reactor: Any, ensemble: OldEnsemble, connect: Connect, offload: Offload) -> None:
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        replica: Replica,
+        listener: MigrationListener,
+        reactor: Reactor,
+        ensemble: OldEnsemble,
+        connect: Connect,
+        offload: Offload,
+    ) -> None:
         self.ensemble = ensemble
+        self.rehearsal = Rehearsal(state.tree, state.config, ensemble.service)
         #: Links that came up in this process.
         self.link_count = 0
-        self._member, self._reactor = member, reactor
-        self._connect, self._offload = connect, offload
+        self._state = state
+        self._availability = availability
+        self._replica = replica
+        self._listener = listener
+        self._reactor = reactor
+        self.connect, self._offload = connect, offload
         self._connections: dict[str, _Connection] = {}
         self._current: _Connection | None = None
         self._problems: dict[str, str] = {}
@@ -95,12 +118,18 @@ class Follower:
         self._timer.clock = reactor
 
     def start(self) -> None:
-        self._member.migration.upstream = self
+        self._listener.to_forward.add(self.forward)
+        self._listener.stray_writes.add(self.stray_write)
+        self._listener.to_rehearse.add(self.rehearsal.note)
+        self._listener.changed.add(self.applied)
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
         """The next leader's first command ends the link for the cell."""
-        self._member.migration.upstream = None
+        self._listener.to_forward.discard(self.forward)
+        self._listener.stray_writes.discard(self.stray_write)
+        self._listener.to_rehearse.discard(self.rehearsal.note)
+        self._listener.changed.discard(self.applied)
         if self._timer.running:
             self._timer.stop()
         self._close_all("this member stops")
@@ -126,25 +155,26 @@ class Follower:
 
     @property
     def tree(self) -> Tree:
-        return self._member.tree
+        return self._state.tree
 
     @property
     def outstanding_bytes(self) -> int:
-        return self._member.replica.outstanding_bytes
+        return self._replica.outstanding_bytes
 
     def propose(self, commands: list[bytes]) -> bool:
-        return self._member.replica.propose(with_time(commands, wall_ms()))
+        return self._replica.propose(with_time(commands, wall_ms()))
 
     def take_heard(self) -> Iterable[tuple[int, int]]:
         """Not those whose clients are elsewhere: a full timeout that the cell grants says nothing about them."""
-        member, ensemble = self._member, self.ensemble
-        since_ms, self._heard_since_ms = self._heard_since_ms, member.monotonic_ms()
+        state = self._state
+        ensemble = self.ensemble
+        since_ms, self._heard_since_ms = self._heard_since_ms, state.monotonic_ms()
         self._touched_at_ms = self._now_ms
-        here = [session for session in member.tree.sessions.values() if session.sequence != ELSEWHERE]
+        here = [session for session in state.tree.sessions.values() if session.sequence != ELSEWHERE]
         longest_ms = ensemble.sync_ticks * ensemble.tick_ms
         shortest_ms = min((session.timeout_ms for session in here), default=2 * longest_ms)
         self._silence_ms = max(ensemble.tick_ms, min(shortest_ms // 2, longest_ms))
-        tracked = (member.sessions.get(session.id) for session in here)
+        tracked = (state.sessions.get(session.id) for session in here)
         return [(live.session_id, live.timeout_ms) for live in tracked if live and live.heard_ms >= since_ms]
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
@@ -163,8 +193,8 @@ class Follower:
     def stray_write(self, link: int, txn: Txn) -> None:
         if self.link is not None and self.link.id == link:
             log.error(
-                "ALARM: ZooKeeper took a client's write after the cutover, and the cell does not have it; stop the old "
-                "servers. Session {session:#x}, zxid {zxid:#x}: {changes!r}",
+                "ALARM: ZooKeeper took a client's write after the cutover, and the cluster does not have it; stop the "
+                "old servers. Session {session:#x}, zxid {zxid:#x}: {changes!r}",
                 session=txn.session % (1 << 64),
                 zxid=txn.zxid,
                 changes=txn.changes,
@@ -182,9 +212,9 @@ class Follower:
         if not self._may_link or self._connections.get(connection.address) is not connection:
             self.close(connection, "")
             return
-        link = self._member.replica.term << LINK_COUNT_BITS | next(self._numbers) % (1 << LINK_COUNT_BITS)
+        link = self._replica.term << LINK_COUNT_BITS | next(self._numbers) % (1 << LINK_COUNT_BITS)
         nonce = secrets.token_bytes(NONCE_BYTES)
-        connection.link = Link(self, self.ensemble, link, self._member.config.member, nonce, self._wants_snapshot)
+        connection.link = Link(self, self.ensemble, link, self._state.config.member, nonce, self._wants_snapshot)
         connection.link.opened()
         self.settle(connection)
 
@@ -207,6 +237,18 @@ class Follower:
             self.link_count += 1
             self._problems.clear()
             log.info("migration: linked to ZooKeeper's leader {at}, epoch {epoch}", at=self.address, epoch=link.epoch)
+
+    def doubt_max_buffer(self, unanswered_bytes: int) -> None:
+        """ZooKeeper ends the link at twice its `jute.maxbuffer`, and the client would repeat that request for good."""
+        known_bytes = max(MAX_BUFFER_BYTES, self.rehearsal.largest_request_bytes)
+        if unanswered_bytes > 2 * known_bytes:
+            self.ensemble = replace(self.ensemble, max_buffer_bytes=known_bytes)
+            log.error(
+                "migration: the link ended on a request of {size} bytes, so ZooKeeper's jute.maxbuffer may be lower "
+                "than its files say; requests above {known} bytes are refused until the cutover or a restart",
+                size=unanswered_bytes,
+                known=known_bytes,
+            )
 
     def close(self, connection: _Connection, problem: str) -> None:
         link, connection.link = connection.link, None
@@ -243,7 +285,7 @@ class Follower:
 
     def _dial(self, address: str) -> None:
         connection = self._connections[address] = _Connection(self, address)
-        connection.dialling = self._connect(address, connection).addErrback(self._dial_failed, connection)
+        connection.dialling = self.connect(address, connection).addErrback(self._dial_failed, connection)
 
     def _dial_failed(self, failure: Failure, connection: _Connection) -> None:
         connection.dialling = None
@@ -253,8 +295,7 @@ class Follower:
 
     @property
     def _leads(self) -> bool:
-        member = self._member
-        return member.serving and member.replica.leads and member.tree.term == member.replica.term
+        return self._availability.serving and self._replica.leads and self._state.tree.term == self._replica.term
 
     @property
     def _may_link(self) -> bool:
@@ -268,11 +309,11 @@ class Follower:
         self._now_ms += TICK_MS
         migration = self.tree.migration
         if migration is None or not self._leads:
-            self._close_all("this member does not lead the cell any more")
+            self._close_all("this member does not lead the cluster any more")
             self._backoff_ms = self._paused_until_ms = 0
             return
         # ZooKeeper asks twice in its tick, which is too seldom where the cell grants shorter timeouts than it does.
-        due_ms = self._touched_at_ms + self._member.config.session_timeout_min_ms // 3
+        due_ms = self._touched_at_ms + self._state.config.session_timeout_min_ms // 3
         if self.link is not None and self.link.stage is Stage.UP and self._now_ms >= due_ms:
             self.link.touch()
         for connection in list(self._connections.values()):
@@ -281,11 +322,11 @@ class Follower:
                 self.settle(connection)
         if migration.link not in (0, self._ended_link, self.link and self.link.id):
             if migration.phase is Phase.FOLLOWING:
-                self._member.migration.drop_clients()  # at once, and also if the disk is full
+                self._listener.drop_clients()  # at once, and also if the disk is full
             if self.propose([of_link(LINK_DOWN, migration.link)]):
                 self._ended_link = migration.link
         if self._may_link and self._now_ms >= self._paused_until_ms:
-            self._heard_since_ms = self._member.monotonic_ms()
+            self._heard_since_ms = self._state.monotonic_ms()
             servers = (*self.ensemble.servers, *decode_servers(migration.servers))
             for address in dict.fromkeys(server.peer for server in servers if not server.is_observer):
                 is_due = self._now_ms >= self._redial_at_ms.get(address, 0)

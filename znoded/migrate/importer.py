@@ -6,10 +6,10 @@ import os
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
+from znoded.member.offline_tree import seed_from_import
 from znoded.migrate.convert import to_tree
 from znoded.migrate.data_dir import Loaded, Progress, ZooKeeperDirectory
 from znoded.migrate.errors import MigrationError
-from znoded.server.offline_tree import seed_from_import
 from znoded.tree.create import CONTAINER
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree

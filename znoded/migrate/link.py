@@ -21,13 +21,14 @@ from znoded.access.sasl import DigestMd5Client, SaslFailure
 from znoded.config import CELL_COMMAND_BYTES_MOST
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, NULL, JuteError, Reader, encode_buffer
-from znoded.jute.txns import TXN_HEADER, decode_txn
+from znoded.jute.txns import TXN_HEADER, Failed, SetData, Txn, decode_txn
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.old_servers import decode_servers, encode_servers, merged, servers_in
 from znoded.migrate.packets import Kind, Packet, PacketReader, ProtocolError, SaslPacket, encode_packet, encode_sasl
-from znoded.migrate.requests import Abilities, to_request
-from znoded.migrate.resync import Resync, count_strays, resync
+from znoded.migrate.requests import PLACEHOLDER, Abilities, to_request
+from znoded.migrate.resync import Dump, Resync, count_strays, resync
 from znoded.migrate.tree_copy import copy_of
 from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES
 from znoded.tree.jumps import EPOCH_SHIFT
@@ -45,6 +46,7 @@ PROPOSED_BYTES = 4 << 20
 #: Txns that wait for the log, and requests that wait for ZooKeeper. Beyond either, the link ends.
 BACKLOG_BYTES_LIMIT = 512 << 20
 PENDING_BYTES_LIMIT = 256 << 20
+OWNER_QUESTIONS_LIMIT = 10_000
 #: What fits into a frame between members; a piece of a snapshot has other znodes beside a large one.
 COMMAND_BYTES_MOST = CELL_COMMAND_BYTES_MOST + PIECE_BYTES
 SASL_URI = b"zookeeper-quorum/zk-quorum-sasl-md5"
@@ -58,6 +60,8 @@ _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
 #: Offered in place of a zxid, it gets a snapshot from every release.
 _NOTHING = -1
 _FOREIGN = Asked()
+#: Negative, so that the txn of `ask_owner` is no foreign write.
+_OWNER_CXID = -(1 << 31)
 
 
 class Host(Protocol):
@@ -103,9 +107,19 @@ class Link:
     """`take_output` has the bytes to send after any call. At `Stage.ENDED` the connection is to be closed."""
 
     def __init__(
-        self, host: Host, ensemble: OldEnsemble, link: int, member: int, nonce: bytes, wants_snapshot: bool = False
+        self,
+        host: Host,
+        ensemble: OldEnsemble,
+        link: int,
+        member: int,
+        nonce: bytes,
+        wants_snapshot: bool = False,
+        take_dump: Callable[[Dump], None] | None = None,
     ) -> None:
-        """`link` is its id (see `Migration.link`). `nonce` are random bytes for SASL."""
+        """`link` is its id (see `Migration.link`). `nonce` are random bytes for SASL.
+
+        With `take_dump` it only fetches a snapshot, and ends.
+        """
         migration = host.tree.migration
         assert migration is not None
         self.id = link
@@ -115,13 +129,16 @@ class Link:
         self.wants_snapshot = wants_snapshot
         #: The leader's epoch, and the last txn that it sent.
         self.epoch = self.received_zxid = 0
+        #: Those that the leader has announced, also in a `reconfig`.
+        self.servers: list[OldServer] = []
         self._host, self._ensemble, self._member = host, ensemble, member
+        self._take_dump = take_dump
         self._generation, self._offered = migration.generation, migration.legacy_zxid
         self._sasl = ensemble.login and DigestMd5Client(*ensemble.login, SASL_URI, nonce)
         self._reader = PacketReader(has_sasl=ensemble.login is not None)
         self._output: list[bytes] = []
         self._abilities = Abilities(ensemble.max_buffer_bytes)
-        self._servers: list[OldServer] = []
+        self._owner_questions: deque[tuple[int, Callable[[bool], None]]] = deque()
         self._sync: Packet | None = None
         self._has_acknowledged = False
         self._proposals: dict[int, bytes] = {}
@@ -138,6 +155,16 @@ class Link:
     def backlog(self) -> int:
         """How many txns and pieces have come and wait for the log."""
         return len(self._backlog) + len(self._staged)
+
+    @property
+    def has_ended(self) -> bool:
+        return self.stage is Stage.ENDED
+
+    @property
+    def largest_unanswered_bytes(self) -> int:
+        """Of the requests that ZooKeeper was sent."""
+        sent = (each.size_bytes for each in self._pending.values() if not each.asked.is_placeholder)
+        return max(sent, default=0)
 
     @property
     def snapshot_bytes(self) -> int:
@@ -192,7 +219,7 @@ class Link:
         """The cell has applied a batch."""
         migration = self._host.tree.migration
         if migration is None or (migration.link != self.id and migration.generation != self._generation):
-            self.end("the cell has changed its phase or link")
+            self.end("the cluster has changed its phase or link")
         self._propose()
 
     def forward(self, index: int, command: bytes) -> None:
@@ -212,6 +239,16 @@ class Link:
         self._output.append(encode_packet(Kind.REQUEST, -1, data, command[HEAD_BYTES:record_at] or INT.pack(0)))
         if self._pending_bytes > PENDING_BYTES_LIMIT:
             self.end(f"more than {PENDING_BYTES_LIMIT} bytes of writes wait for ZooKeeper")
+
+    def ask_owner(self, session: int, then: Callable[[bool], None]) -> None:
+        """Call `then(True)` if another server has taken the session from this link, as ZooKeeper refuses a write then.
+
+        The question does not keep the session alive. It may stay without an answer.
+        """
+        if self.stage is Stage.UP and len(self._owner_questions) < OWNER_QUESTIONS_LIMIT:
+            self._owner_questions.append((session, then))
+            data = _REQUEST.pack(session, _OWNER_CXID, Op.MULTI) + PLACEHOLDER
+            self._output.append(encode_packet(Kind.REQUEST, -1, data, INT.pack(0)))
 
     # ---- before UPTODATE
 
@@ -253,7 +290,7 @@ class Link:
             self._revalidated(*Reader(packet.data or b"").unpack(_REVALIDATED))
         elif kind is Kind.NEWLEADER and not self._has_acknowledged:
             self._abilities = self._abilities._replace(has_extended_types=packet.data is not None)
-            self._servers = servers_in(packet.data or b"")
+            self.servers = servers_in(packet.data or b"")
             self._has_acknowledged = True
             self._output.append(encode_packet(Kind.ACK, self.epoch << EPOCH_SHIFT))
         elif kind is Kind.UPTODATE and self.stage is Stage.SYNC and self._has_acknowledged:
@@ -268,8 +305,8 @@ class Link:
         epoch, least = packet.zxid >> EPOCH_SHIFT, self._migration.epoch
         if epoch < least:
             self.end(
-                f"its epoch {epoch} is below the cell's {least}: it is a former leader, another ensemble, or one that "
-                "was not started from the cell's export"
+                f"its epoch {epoch} is below the cluster's {least}: it is a former leader, another ensemble, or one "
+                "that was not started from the cluster's export"
             )
             return
         self.stage, self.epoch = Stage.SYNC, epoch
@@ -288,7 +325,7 @@ class Link:
             self.end("the leader has not applied its last txns yet")  # it informs first
         elif not self._offered & _COUNTER_MASK or migration.phase is Phase.OWN:
             self.wants_snapshot = True  # what was offered is no txn
-            self.end("the leader does not know the cell's zxid")
+            self.end("the leader does not know the cluster's zxid")
         else:
             self._diverge(f"its leader of epoch {self.epoch} ends at zxid {packet.zxid:#x}")
 
@@ -296,13 +333,17 @@ class Link:
         migration, staged, self._staged = self._migration, self._staged, []
         self.stage, self._sync = Stage.COMPARING, sync._replace(snapshot=())
         self._backlog_bytes = sum(map(len, self._proposals.values()))
+        dump = Dump(sync.snapshot, sync.zxid, staged)
         if sync.kind is Kind.DIFF:
             self._go_up([self._command(txn) for txn in staged], Resync(0))
+        elif self._take_dump is not None:
+            self._take_dump(dump)
+            self.end("")
         elif migration.phase is Phase.OWN:
-            self._host.offload(partial(count_strays, sync.snapshot, sync.zxid, staged, self._offered), self._compared)
+            self._host.offload(partial(count_strays, dump, self._offered), self._compared)
         else:
             ours = copy_of(self._host.tree)
-            job = partial(resync, sync.snapshot, sync.zxid, staged, ours, self._offered, migration.is_loading)
+            job = partial(resync, dump, ours, self._offered, migration.is_loading)
             self._host.offload(job, self._compared)
 
     def _compared(self, result: Resync | Exception) -> None:
@@ -323,7 +364,7 @@ class Link:
 
     def _go_up(self, catching_up: list[bytes], result: Resync) -> None:
         migration, staged, self._staged = self._migration, self._staged, []
-        servers = encode_servers(merged(self._ensemble.servers, self._servers, decode_servers(migration.servers)))
+        servers = encode_servers(merged(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
         synced = commands.SYNCED.pack(self.epoch, result.zxid, result.stray_writes) + encode_buffer(servers)
         self.stage, self.wants_snapshot = Stage.UP, False
         self._backlog.append(commands.of_link(commands.LINK, self.id, generation=self._generation))
@@ -338,7 +379,8 @@ class Link:
 
     def _diverge(self, finding: str) -> None:
         reason = (
-            f"ZooKeeper has lost committed writes, or is another ensemble: {finding}; the cell has {self._offered:#x}"
+            f"ZooKeeper has lost committed writes, or is another ensemble: {finding}; "
+            f"the cluster has {self._offered:#x}"
         )
         self._host.propose([commands.decision(0, commands.DIVERGE, self._generation, reason.encode())])
         self.end(reason)
@@ -346,13 +388,15 @@ class Link:
     # ---- txns and sessions
 
     def _committed(self, txn: bytes) -> None:
-        zxid = decode_txn(txn).zxid  # in full: every member has to be able to apply it
+        decoded = decode_txn(txn)  # in full: every member has to be able to apply it
+        zxid = decoded.zxid
         if zxid <= self.received_zxid:
             return
         if not follows(zxid, self.received_zxid):
             self.wants_snapshot = True
             raise ProtocolError(f"txn {zxid:#x} follows {self.received_zxid:#x}")
         self.received_zxid = zxid
+        self._learn_from(decoded)
         if self.stage is Stage.UP:
             txn = self._command(txn)
             self._backlog.append(txn)
@@ -360,10 +404,18 @@ class Link:
             self._staged.append(txn)
         self._count_backlog(len(txn))
 
+    def _learn_from(self, txn: Txn) -> None:
+        questions = self._owner_questions
+        if txn.cxid == _OWNER_CXID and questions and questions[0][0] == txn.session:
+            errors = [change.error for change in txn.changes if type(change) is Failed]
+            questions.popleft()[1](ErrorCode.SESSION_MOVED in errors)
+        elif txn.op == Op.RECONFIG and type(change := txn.changes[0]) is SetData:
+            self.servers = merged(servers_in(change.data or b""), self.servers)
+
     def _count_backlog(self, added_bytes: int) -> None:
         self._backlog_bytes += added_bytes
         if self._backlog_bytes > self._backlog_limit_bytes:
-            self.end(f"the cell is more than {BACKLOG_BYTES_LIMIT} bytes behind ZooKeeper")
+            self.end(f"the cluster is more than {BACKLOG_BYTES_LIMIT} bytes behind ZooKeeper")
 
     def _command(self, txn: bytes) -> bytes:
         session, cxid, *_ = TXN_HEADER.unpack_from(txn)
@@ -378,13 +430,15 @@ class Link:
         batch, room_bytes = [], PROPOSED_BYTES - self._host.outstanding_bytes
         while self._backlog and room_bytes > 0:
             if len(self._backlog[0]) > COMMAND_BYTES_MOST:
-                self.end(f"it has a znode or txn of more than {CELL_COMMAND_BYTES_MOST} bytes, which a cell cannot log")
+                self.end(
+                    f"it has a znode or txn of more than {CELL_COMMAND_BYTES_MOST} bytes, which a cluster cannot log"
+                )
                 return
             batch.append(self._backlog.popleft())
             room_bytes -= len(batch[-1])
         self._backlog_bytes -= sum(map(len, batch))
         if batch and not self._host.propose(batch):
-            self.end("the cell's log takes no writes; is the disk full?")
+            self.end("the cluster's log takes no writes; is the disk full?")
 
     def touch(self, zxid: int = 0) -> None:
         """Report the sessions that were heard; none after the cutover, so that ZooKeeper lets them expire."""

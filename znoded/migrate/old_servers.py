@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import astuple, replace
 
+from znoded.config.addresses import split_address
 from znoded.config.old_ensemble import OldServer
 from znoded.config.zoo_cfg.servers import server_line
 
@@ -45,6 +46,23 @@ def merged(*lists: Iterable[OldServer]) -> list[OldServer]:
         clients = tuple(dict.fromkeys(first.clients + server.clients))[:CLIENT_ADDRESSES_MOST]
         found[server.number] = replace(first, clients=clients)
     return sorted(found.values(), key=lambda server: server.number)[:SERVERS_MOST]
+
+
+def retreat_targets(
+    servers: Iterable[OldServer], serving: Mapping[str, bool], listed: Iterable[str]
+) -> list[OldServer]:
+    """The servers that serve, each with one address of its own. `serving` says of an address whether it has TLS.
+
+    A client keeps its kind of connection, so a server's other port does not stand in for its first. A `listed`
+    address without TLS does, since the first may be a wrong guess.
+    """
+    spares = [address for address in listed if serving.get(address) is False]
+    found: dict[str, OldServer] = {}
+    for server in (server for server in servers if server.clients):
+        own = [each for each in server.clients if split_address(each)[1] == split_address(server.clients[0])[1]]
+        if address := next((each for each in (*own, *spares) if each in serving and each not in found), ""):
+            found[address] = replace(server, clients=(address,))
+    return list(found.values())
 
 
 def config_text(servers: Iterable[OldServer], version: int) -> bytes:

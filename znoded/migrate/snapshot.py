@@ -17,6 +17,8 @@ from znoded.tree.sessions import as_long
 
 #: Twice the largest frame that znoded can be configured to take.
 BUFFER_BYTES_MOST = 128 << 20
+#: For the entries of one ACL, and for the bytes of a scheme or an id.
+MAX_ACL_SIZE = 1 << 20
 #: In the header's database id, which ZooKeeper does not read: this snapshot is exact, and no log belongs to it.
 EXPORT_ID = int.from_bytes(b"znoded", "big")
 _HEADER = struct.Struct(">4siq")
@@ -80,15 +82,15 @@ class Stream:
         self._position += size_bytes
         return self._data[start : self._position]
 
-    def count(self) -> int:
+    def count(self, limit: int = BUFFER_BYTES_MOST) -> int:
         """A length or a number of items; -1 is null."""
         count: int = INT.unpack(self.take(INT.size))[0]
-        if not -1 <= count <= BUFFER_BYTES_MOST:
+        if not -1 <= count <= limit:
             raise Corrupt(self.offset - INT.size, f"{count} is not a valid length")
         return count
 
-    def buffer(self) -> bytes | None:
-        size_bytes = self.count()
+    def buffer(self, limit: int = BUFFER_BYTES_MOST) -> bytes | None:
+        size_bytes = self.count(limit)
         return None if size_bytes < 0 else self.take(size_bytes)
 
 
@@ -107,11 +109,19 @@ def read_snapshot(chunks: Iterable[bytes]) -> tuple[ZooKeeperState, Trailer]:
 def read_state(stream: Stream) -> ZooKeeperState:
     """Sessions, ACLs and znodes: a snapshot without header and seal, as a leader sends it. Raises Corrupt."""
     state = ZooKeeperState()
-    state.sessions = dict(_SESSION.unpack(stream.take(_SESSION.size)) for _ in range(stream.count()))
-    acls = {stream.take(LONG.size): _read_acl(stream) for _ in range(stream.count())}
+    for _ in range(stream.count()):
+        session_id, timeout_ms = _SESSION.unpack(stream.take(_SESSION.size))
+        _refuse_repeat(stream, session_id in state.sessions, "a session")
+        state.sessions[session_id] = timeout_ms
+    acls: dict[bytes, Acls] = {}
+    for _ in range(stream.count()):
+        key = stream.take(LONG.size)
+        _refuse_repeat(stream, key in acls, "an ACL")
+        acls[key] = _read_acl(stream)
     open_key = LONG.pack(_OPEN_ACL_KEY)
     while (path := stream.buffer()) != b"/":
         path = path or ROOT
+        _refuse_repeat(stream, path == ROOT and ROOT in state.nodes, "the root znode")
         data_bytes = stream.count()
         rest = stream.take(max(data_bytes, 0) + LONG.size + STORED_STAT.size)
         key = rest[STAT_AT - LONG.size : STAT_AT]
@@ -128,9 +138,16 @@ def read_state(stream: Stream) -> ZooKeeperState:
     return state
 
 
+def _refuse_repeat(stream: Stream, is_repeated: bool, what: str) -> None:
+    """Zeros read as the same record again and again, so a padded file would be read to its end."""
+    if is_repeated:
+        raise Corrupt(stream.offset, f"{what} is listed twice, as in a snapshot that is cut short and padded")
+
+
 def _read_acl(stream: Stream) -> Acls:
     return tuple(
-        Acl(INT.unpack(stream.take(INT.size))[0], stream.buffer(), stream.buffer()) for _ in range(stream.count())
+        Acl(INT.unpack(stream.take(INT.size))[0], stream.buffer(MAX_ACL_SIZE), stream.buffer(MAX_ACL_SIZE))
+        for _ in range(stream.count(MAX_ACL_SIZE))
     )
 
 

@@ -2,25 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from znoded.migrate.survey import Report
-from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
+from znoded.migrate.checks import Check, Problem, judge
+from znoded.migrate.old_ports import accepting
+from znoded.migrate.old_servers import retreat_targets
+from znoded.migrate.probe import UNIDENTIFIED
+from znoded.migrate.stragglers import Straggler
+from znoded.migrate.survey import Report, Surveyed
+from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 
 SESSIONS_SHOWN = 100
 GUESSABLE = "session passwords are ZooKeeper's, which are guessable from a session id, until znoded migrate finish"
 _STEPS = {
-    "none": "nothing: this cell is not migrating",
-    "follow": "wait until the cell is linked to ZooKeeper's leader",
-    "move": "give the remaining clients the cell's addresses",
+    "none": "nothing: this cluster is not migrating",
+    "follow": "wait until the cluster is linked to ZooKeeper's leader",
+    "move": "give the remaining clients the cluster's addresses",
     "close": "restart the old servers one by one, the leader last, without client ports",
+    "list-addresses": "list the old servers' client addresses in migrate.client_addresses",
     "cutover": "znoded migrate cutover",
-    "retreat": "move the remaining clients back to ZooKeeper and stop the cell; znoded migrate follow ends the retreat",
+    "retreat": "move the remaining clients back to ZooKeeper and stop the cluster; "
+    "znoded migrate follow ends the retreat",
     "finish": "stop the old servers and move their data away; when you need no way back, znoded migrate finish",
     "start-zookeeper": "start ZooKeeper from the export, without client ports; or znoded export --live --abort",
-    "decide": "znoded migrate cutover --force keeps the cell's data, znoded migrate follow --discard ZooKeeper's",
+    "decide": "znoded migrate cutover --force keeps the cluster's data, znoded migrate follow --discard ZooKeeper's",
+}
+#: While the cluster follows, the first of these checks that fails names the step.
+_MENDED_BY = {
+    Check.LINK: "follow",
+    Check.RETREAT: "retreat",
+    Check.SESSIONS: "move",
+    Check.PORTS_CLOSED: "close",
+    Check.PORTS_REACHABLE: "close",
+    Check.ADDRESSES: "list-addresses",
 }
 
 
@@ -40,83 +56,143 @@ class Status:
     sessions: int = 0
     sessions_elsewhere_count: int = 0
     sessions_elsewhere: list[str] = field(default_factory=list)
+    #: Of `sessions_elsewhere`, for a caller who may read the tree.
+    stragglers: list[Straggler] = field(default_factory=list)
     last_foreign_write_ms: int = 0
     open_ports: list[str] = field(default_factory=list)
     stray_writes: int = 0
     passwords_guessable: bool = False
+    #: `blockers` by the name of their check, and the problems that the caller has waived.
+    failed_checks: dict[str, list[str]] = field(default_factory=dict)
+    waived_checks: dict[str, list[str]] = field(default_factory=dict)
+
+    def add(self, problems: Iterable[Problem], waived: Collection[Check]) -> None:
+        """The problems of checks that it has none of yet."""
+        judgement = judge(problems, waived)
+        self.blockers += judgement.blockers
+        self.failed_checks |= judgement.failed
+        self.waived_checks |= judgement.waived
 
 
-def status_of(tree: Tree, reports: Mapping[int, Report], members: Set[int], is_configured: bool) -> Status:
-    """`reports` are the answers to a survey of `members`."""
+def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived: Collection[Check]) -> Status:
+    """`surveyed` is None if the cluster was not migrating."""
     migration = tree.migration
     status = Status(
         "none" if migration is None else migration.phase.name.lower(), tree.zxid, sessions=len(tree.sessions)
     )
-    if migration is None:
+    if migration is None or surveyed is None:
         if is_configured:
-            status.warnings.append("[migrate] is set, but this cell has finished its migration or was not new when it "
-                                   "was set; only a cell that is founded with it follows ZooKeeper")  # fmt: skip
+            status.warnings.append("[migrate] is set, but this cluster has finished its migration or was not new when "
+                                   "it was set; only a cluster that is founded with it follows ZooKeeper")  # fmt: skip
         return status
+    reports = surveyed.reports
     status.passwords_guessable, status.stray_writes = True, migration.stray_writes
     status.last_foreign_write_ms = migration.foreign_write_ms
     status.link = "up" if migration.is_up else "syncing" if migration.link else "down"
     status.warnings.append(GUESSABLE)
-    leader = next((report for report in reports.values() if report.leads), None)
-    if leader is not None:
+    if (leader := _leader(reports)) is not None:
         status.link_address, status.lag_txns = leader.link_address, leader.lag_txns
     if unconfigured := sorted(number for number, report in reports.items() if not report.is_configured):
         status.warnings.append(
             f"member {_listed(unconfigured)} has no [migrate] zoo_cfg, and cannot link when it leads"
         )
+    problems = problems_of(tree, surveyed)
+    status.open_ports = sorted(accepting(_open_ports(reports)))
     if migration.phase is Phase.FOLLOWING:
-        _following(status, tree, migration, reports, leader)
-        if silent := sorted(members - reports.keys()):
-            status.blockers.append(f"member {_listed(silent)} did not answer")
+        status.add((problem for problem in problems if "cutover" in problem.check.steps), waived)
+        status.step = next((_MENDED_BY[each] for each in _MENDED_BY if each.label in status.failed_checks), "cutover")
+        elsewhere = surveyed.strays.sessions
+        status.sessions_elsewhere_count = len(elsewhere)
+        status.sessions_elsewhere = [f"{each % (1 << 64):#x}" for each in sorted(elsewhere)[:SESSIONS_SHOWN]]
+        status.open_ports = sorted(_open_ports(reports))
     elif migration.phase is Phase.FROZEN:
-        status.step, status.blockers = "start-zookeeper", [_link_problem(leader)]
+        status.step = "start-zookeeper"
+        status.add([Problem(Check.LINK, _link_problem(leader))], ())
     elif migration.phase is Phase.DIVERGED:
-        status.step, status.blockers = "decide", [migration.reason.decode(errors="replace")]
+        status.step = "decide"
+        status.add((problem for problem in problems if problem.check is Check.DIVERGED), waived)
     else:
-        _own(status, migration)
+        status.step = "finish"
+        status.add((problem for problem in problems if "finish" in problem.check.steps), waived)
+        if migration.is_up:
+            status.warnings.append("the old ensemble is still running")
     status.next = _STEPS[status.step]
     return status
 
 
-def _following(
-    status: Status, tree: Tree, migration: Migration, reports: Mapping[int, Report], leader: Report | None
-) -> None:
-    connected = {session_id for report in reports.values() for session_id in report.sessions}
-    elsewhere = [each.id for each in tree.sessions.values() if each.sequence == ELSEWHERE or each.id not in connected]
-    status.sessions_elsewhere_count = len(elsewhere)
-    status.sessions_elsewhere = [f"{each % (1 << 64):#x}" for each in sorted(elsewhere)[:SESSIONS_SHOWN]]
-    ports = {address: (found, number) for number in reports for address, found in reports[number].open_ports.items()}
-    status.open_ports = sorted(ports)
-    blockers = {
-        "follow": [] if migration.is_up else [_link_problem(leader)],
-        "retreat": [] if migration.own_config is None else ["/zookeeper/config shows ZooKeeper's servers"],
-        "move": [f"{len(elsewhere)} of {len(tree.sessions)} sessions have no connection at the cell"] * bool(elsewhere),
-        "close": [f"{address} {found}, seen from member {by}" for address, (found, by) in sorted(ports.items())],
-    }
-    status.step = next((step for step, lines in blockers.items() if lines), "cutover")
-    status.blockers = [line for lines in blockers.values() for line in lines]
-
-
-def _own(status: Status, migration: Migration) -> None:
-    status.step = "finish"
+def problems_of(tree: Tree, surveyed: Surveyed) -> Iterator[Problem]:
+    """What a survey shows to be wrong, for any step."""
+    migration, reports = tree.migration, surveyed.reports
+    if migration is None:
+        return
+    if migration.phase is Phase.DIVERGED:
+        yield Problem(Check.DIVERGED, migration.reason.decode(errors="replace"))
+    elif not migration.is_up:
+        yield Problem(Check.LINK, _link_problem(_leader(reports)))
+    if migration.own_config is not None:
+        yield Problem(Check.RETREAT, "/zookeeper/config shows ZooKeeper's servers")
+    if elsewhere := surveyed.strays.sessions:
+        counted = f"{len(elsewhere)} of {len(tree.sessions)} sessions"
+        yield Problem(Check.SESSIONS, f"{counted} have no connection at the cluster")
     if migration.stray_writes:
-        status.blockers.append(
-            f"ALARM: ZooKeeper took {migration.stray_writes} writes of clients after the cutover, which the cell does "
-            "not have; the log of the cell's leader shows them"
+        yield Problem(
+            Check.STRAY_WRITES,
+            f"ALARM: ZooKeeper took {migration.stray_writes} writes of clients after the cutover, which the cluster "
+            "does not have; the log of the cluster's leader shows them",
         )
-    if migration.is_up:
-        status.warnings.append("the old ensemble is still running")
+    if migration.phase is Phase.OWN and not migration.is_up and any(each.link_address for each in reports.values()):
+        yield Problem(Check.STRAY_WRITES, "the old ensemble runs, and its writes since the cutover are not counted yet")
+    yield from _port_problems(surveyed, migration.phase is Phase.OWN)
+    yield from _retreat_problems(surveyed)
+    if silent := sorted(surveyed.members - reports.keys()):
+        yield Problem(Check.MEMBERS, f"member {_listed(silent)} did not answer")
+
+
+def _open_ports(reports: Mapping[int, Report]) -> dict[str, str]:
+    """A member that made a connection knows more than one that could not."""
+    views = [(number, report.open_ports) for number, report in sorted(reports.items())]
+    views += [(number, accepting(ports)) for number, ports in views]
+    return {address: f"{text}, seen from member {number}" for number, ports in views for address, text in ports.items()}
+
+
+def _port_problems(surveyed: Surveyed, has_cut_over: bool) -> Iterator[Problem]:
+    reports = surveyed.reports.values()
+    ports = _open_ports(surveyed.reports)
+    accepted = accepting(ports)
+    for address, text in sorted(ports.items()):
+        alarm = "ALARM: " if has_cut_over and not text.startswith(UNIDENTIFIED) else ""
+        yield Problem(Check.PORTS_CLOSED if address in accepted else Check.PORTS_REACHABLE, f"{alarm}{address} {text}")
+    known = sorted({address for report in reports for address in report.addresses_known})
+    if len(known) < (needed := max(report.addresses_needed for report in reports)):
+        yield Problem(
+            Check.ADDRESSES,
+            f"the old servers have at least {needed} client addresses, and only {len(known)} can be checked "
+            f"({', '.join(known) or 'migrate.zoo_cfg gives none'}): list the others in migrate.client_addresses",
+        )
+
+
+def _retreat_problems(surveyed: Surveyed) -> Iterator[Problem]:
+    """Curator keeps the addresses that it is sent to, so they have to outlast the failure of a server."""
+    candidates = [server for server in surveyed.servers if server.clients]
+    wanted = [server for server in candidates if not server.is_observer] or candidates
+    targets = {server.number for server in retreat_targets(candidates, surveyed.serving, surveyed.listed)}
+    missing = [server.clients[0] for server in wanted if server.number not in targets]
+    if 2 * len(missing) >= len(wanted):
+        ports = _open_ports(surveyed.reports)
+        for address in missing:
+            found = ports.get(address, "is closed, or is this cluster's")
+            yield Problem(Check.PORTS_OPEN, f"ZooKeeper's ensemble serves no clients at {address}, which {found}")
+
+
+def _leader(reports: Mapping[int, Report]) -> Report | None:
+    return next((report for report in reports.values() if report.leads), None)
 
 
 def _link_problem(leader: Report | None) -> str:
     if leader is None:
-        return "no link: the cell has no leader"
+        return "no link: the cluster has no leader"
     if not leader.is_configured:
-        return f"no link: the cell's leader, member {leader.member}, has no [migrate] zoo_cfg"
+        return f"no link: the cluster's leader, member {leader.member}, has no [migrate] zoo_cfg"
     return f"no link: {leader.link_problem or 'connecting'}"
 
 

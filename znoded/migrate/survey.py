@@ -7,110 +7,126 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Callable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any
 
-from twisted.internet.defer import Deferred, gatherResults
-from twisted.internet.error import ConnectionDone, ConnectionRefusedError
-from twisted.internet.protocol import Protocol
-from twisted.python.failure import Failure
+from twisted.internet.defer import Deferred
 
-from znoded.migrate.follower import Connect, Follower
+from znoded.config.old_ensemble import OldServer
+from znoded.migrate.follower import Follower
 from znoded.migrate.link import Stage
+from znoded.migrate.old_ports import OldPorts, Sight
+from znoded.migrate.probe import PROBE_S
 from znoded.migrate.rounds import Rounds
+from znoded.migrate.whereabouts import Strays, Whereabouts
+from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
-from znoded.server.member import Member
-from znoded.status.process import version_text
+from znoded.server.availability import Availability
+from znoded.server.state import ServerState
+from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import note
-from znoded.tree.migration.state import Phase
+from znoded.tree.migration.state import ELSEWHERE, Phase
+from znoded.zab_raft.replica.replica import Replica
 
-PROBE_S = 2.0
 #: A member's answer may have to wait for a round of probes that it began for somebody else.
 SURVEY_S = 2 * PROBE_S + 2.0
-_ANSWER_BYTES_MOST = 4096
 #: A restarted member applies old questions again; it answers so many of the last ones.
 _QUESTIONS_MOST = 16
 
 
-@dataclass(slots=True)
-class Report:
-    """One member's answer. `open_ports` maps an old client address to what was found there."""
+@dataclass
+class Report(Sight):
+    """One member's answer. That of an older version lacks the newer fields."""
 
     member: int
     is_configured: bool
     sessions: list[int] = field(default_factory=list)
-    open_ports: dict[str, str] = field(default_factory=dict)
+    #: What `Rehearsal.report` gives.
+    rehearsal: dict[str, Any] = field(default_factory=dict)
     #: Only the leader knows the rest.
     leads: bool = False
     link_address: str = ""
     link_problem: str = ""
     lag_txns: int = 0
+    #: The sessions that last were at a member or a proxy, by the host of their client.
+    sessions_by_host: dict[str, list[int]] = field(default_factory=dict)
 
 
-class _Probe(Protocol):
-    """Sends `srvr`, which every server answers. A forwarder to this cell counts as closed."""
+@dataclass(frozen=True, slots=True)
+class Surveyed:
+    """`reports` are by member number; those of `members` that did not answer in time are missing."""
 
-    def __init__(self) -> None:
-        self.finding: Deferred[str] = Deferred()
-        self._answer = b""
+    reports: dict[int, Report]
+    members: set[int]
+    strays: Strays
+    servers: list[OldServer]
+    #: `migrate.client_addresses` of the member that asked.
+    listed: Sequence[str]
 
-    def connectionMade(self) -> None:
-        self.transport.write(b"srvr")  # type: ignore[union-attr]
+    @property
+    def serving(self) -> dict[str, bool]:
+        """`Sight.serving` of all members."""
+        return {address: is_tls for each in self.reports.values() for address, is_tls in each.serving.items()}
 
-    def dataReceived(self, data: bytes) -> None:
-        self._answer = (self._answer + data)[:_ANSWER_BYTES_MOST]
+    @property
+    def client_hosts(self) -> dict[int, str]:
+        """By session, for the clients of the cluster."""
+        by_host = (item for each in self.reports.values() for item in each.sessions_by_host.items())
+        return {session: host for host, sessions in by_host for session in sessions}
 
-    def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
-        self.found("" if version_text().partition(",")[0].encode() in self._answer else "is open")
 
-    def failed(self, failure: Failure) -> None:
-        is_closed = failure.check(ConnectionRefusedError)
-        self.found("" if is_closed else f"cannot be checked ({failure.getErrorMessage().rstrip('.')})")
-
-    def time_out(self, connecting: Deferred[Any]) -> None:
-        self.found("is open" if self.transport else "cannot be checked (no answer; it has to refuse connections)")
-        connecting.cancel()
-        if self.transport:
-            self.transport.abortConnection()  # type: ignore[attr-defined]
-
-    def found(self, finding: str) -> None:
-        if not self.finding.called:
-            self.finding.callback(finding)
+def host_of(address: str) -> str:
+    """Of a client's address, which has no port at a Unix socket."""
+    return address.rpartition(":")[0].strip("[]") or address
 
 
 class Survey:
-    """Asks and answers at one member. `addresses()` are the old client addresses."""
+    """Asks and answers at one member."""
 
     def __init__(
         self,
-        member: Member,
-        reactor: Any,
+        state: ServerState,
+        availability: Availability,
+        replica: Replica,
+        notes: Subscribers[[bytes]],
+        reactor: Reactor,
         follower: Follower | None,
-        connect: Connect,
-        addresses: Callable[[], list[str]],
+        ports: OldPorts,
     ) -> None:
-        self._member, self._reactor, self._follower = member, reactor, follower
-        self._connect, self._addresses = connect, addresses
-        #: Fires with the reports by member number; those of members that did not answer in time are missing.
-        self.reports = Rounds(self._ask).next
+        self._state = state
+        self._availability = availability
+        self._replica = replica
+        self._reactor, self._follower = reactor, follower
+        self._ports, self._whereabouts = ports, Whereabouts(state, replica, notes, reactor, follower)
+        self.look = Rounds(self._look).next
         self._answers = Rounds(self._answer)
         self._questions: list[str] = []
         self._asked = ""
         self._reports: dict[int, Report] = {}
         self._complete: Deferred[None] = Deferred()
-        member.migration.on_note = self._noted
+        notes.add(self._noted)
 
     @property
-    def members(self) -> set[int]:
-        return {each.number for each in self._member.replica.roster.members.values()} or {self._member.config.member}
+    def _members(self) -> set[int]:
+        return {each.number for each in self._replica.roster.members.values()} or {self._state.config.member}
+
+    async def _look(self) -> Surveyed:
+        """A session that begins during the survey is in no report, and is not missed."""
+        state, strays = self._state, Strays()
+        sessions, reports = set(state.tree.sessions), await self._ask()
+        if state.config.member not in reports:
+            reports[state.config.member] = await self._report()
+        if state.tree.migration is not None and state.tree.migration.phase is Phase.FOLLOWING:
+            strays = await self._whereabouts.strays(sessions.difference(*(each.sessions for each in reports.values())))
+        return Surveyed(reports, self._members, strays, self._ports.servers, self._ports.listed)
 
     async def _ask(self) -> dict[int, Report]:
-        if self._member.replica.standalone or not self._member.replica.reaches_leader:
-            return {self._member.config.member: await self._report()}
+        if self._replica.standalone or not self._replica.reaches_leader:
+            return {}
         self._asked, self._reports, self._complete = secrets.token_hex(8), {}, Deferred()
-        self._member.propose(note(wall_ms(), json.dumps({"question": self._asked}).encode()))
+        self._replica.propose([note(wall_ms(), json.dumps({"question": self._asked}).encode())])
         await self._complete.addTimeout(SURVEY_S, self._reactor).addErrback(lambda _timeout: None)
         self._asked = ""
         return self._reports
@@ -121,14 +137,16 @@ class Survey:
             self._take(json.loads(payload))
 
     def _take(self, told: dict[str, Any]) -> None:
-        if "question" in told and self._member.serving:
+        if "question" in told and self._availability.serving:
             if not self._questions:
                 self._reactor.callLater(0, self._answers.next)
             self._questions = [*self._questions, told["question"]][-_QUESTIONS_MOST:]
         elif self._asked in told.get("answers", ()):
-            report = Report(**{each.name: told["report"][each.name] for each in fields(Report)})
+            report = Report(
+                **{each.name: told["report"][each.name] for each in fields(Report) if each.name in told["report"]}
+            )
             self._reports[report.member] = report
-            if self.members <= self._reports.keys():
+            if self._members <= self._reports.keys():
                 self._asked = ""
                 self._reactor.callLater(0, self._completed, self._complete)
 
@@ -140,17 +158,21 @@ class Survey:
     async def _answer(self) -> None:
         questions, self._questions = self._questions, []
         told = {"answers": questions, "report": asdict(await self._report())}
-        self._member.propose(note(wall_ms(), json.dumps(told).encode()))
+        self._replica.propose([note(wall_ms(), json.dumps(told).encode())])
 
     async def _report(self) -> Report:
-        member, follower, migration = self._member, self._follower, self._member.tree.migration
-        report = Report(member.config.member, follower is not None)
+        state = self._state
+        follower, migration = self._follower, state.tree.migration
+        sight = Sight() if migration is None else await self._ports.look()
+        report = Report(state.config.member, follower is not None, **asdict(sight))
         if migration is not None and migration.phase is Phase.FOLLOWING:
-            addresses = self._addresses()
-            findings = await gatherResults([self._probe(address) for address in addresses])
-            report.open_ports = {address: found for address, found in zip(addresses, findings, strict=True) if found}
-            report.sessions = [each.session_id for each in member.admission if each.owns_session and not each.has_ended]
-        report.leads = member.replica.leads
+            report.sessions = [each.session_id for each in state.admission if each.owns_session and not each.has_ended]
+        report.rehearsal = follower.rehearsal.report() if follower else {}
+        report.leads = self._replica.leads
+        if report.leads and migration is not None and migration.phase is Phase.FOLLOWING:
+            for session in state.tree.sessions.values():
+                if session.sequence != ELSEWHERE and (live := state.sessions.get(session.id)) and live.address:
+                    report.sessions_by_host.setdefault(host_of(live.address), []).append(session.id)
         if report.leads and follower is not None:
             link, report.link_address, report.link_problem = follower.link, follower.address, follower.problem
             report.lag_txns = link.backlog if link else 0
@@ -159,14 +181,3 @@ class Survey:
                     f"syncing with {follower.address}: {link.snapshot_bytes} bytes of a snapshot so far"
                 )
         return report
-
-    def _probe(self, address: str) -> Deferred[str]:
-        probe = _Probe()
-        timer = self._reactor.callLater(PROBE_S, probe.time_out, self._connect(address, probe).addErrback(probe.failed))
-
-        def stop_timer(finding: str) -> str:
-            if timer.active():
-                timer.cancel()
-            return finding
-
-        return probe.finding.addCallback(stop_timer)

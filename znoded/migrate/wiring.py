@@ -2,41 +2,74 @@
 
 from __future__ import annotations
 
+import socket
 from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from znoded.config.addresses import split_address
+from znoded.config.addresses import is_ip_address, split_address
 from znoded.config.old_ensemble import read_ensemble
 from znoded.migrate.control import Control
 from znoded.migrate.follower import Follower
+from znoded.migrate.listener import MigrationListener
+from znoded.migrate.probe import Prober
 from znoded.migrate.quorum_tls import QuorumContexts
-from znoded.server.member import Member
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import Availability
+from znoded.server.state import ServerState
 from znoded.zab_raft.peers.dialler import endpoint_to
+from znoded.zab_raft.replica.replica import Replica
 
 
-def make_control(member: Member, reactor: Any) -> Control:
+def make_control(
+    state: ServerState, availability: Availability, replica: Replica, listener: MigrationListener, reactor: Reactor
+) -> Control:
     """Raises EnsembleError."""
     follower = None
-    if member.config.migrate is not None:
-        ensemble = read_ensemble(member.config.migrate.zoo_cfg)
+    if state.config.migrate is not None:
+        ensemble = read_ensemble(state.config.migrate.zoo_cfg)
         tls = QuorumContexts(ensemble.tls) if ensemble.tls else None
-        follower = Follower(member, reactor, ensemble, partial(connect, reactor, tls), deferToThread)
-    return Control(member, reactor, follower, partial(connect, reactor, None), deferToThread)
+        follower = Follower(
+            state, availability, replica, listener, reactor, ensemble, partial(connect, reactor, tls), deferToThread
+        )
+    plain = partial(connect, reactor, None)
+    prober = Prober(reactor, plain, lambda: replica.cluster_id, resolve)
+    return Control(state, availability, replica, listener.notes, reactor, follower, plain, deferToThread, prober)
 
 
-def connect(reactor: Any, tls: QuorumContexts | None, address: str, protocol: Protocol) -> Deferred[Any]:
+def resolve(host: str) -> Deferred[list[str]]:
+    """A `probe.Resolve`."""
+
+    def look_up() -> list[str]:
+        ips = (str(each[4][0]) for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
+        return [f"[{ip}]" if ":" in ip else ip for ip in dict.fromkeys(ips)]
+
+    return succeed([host]) if is_ip_address(host) else deferToThread(look_up)
+
+
+class _GivenProtocol(Factory):
+    """Leaves the protocol's `factory` alone: a TLS protocol needs its own."""
+
+    noisy = False
+
+    def __init__(self, protocol: Protocol) -> None:
+        self._protocol = protocol
+
+    def buildProtocol(self, addr: Any) -> Protocol:
+        return self._protocol
+
+
+def connect(reactor: Reactor, tls: QuorumContexts | None, address: str, protocol: Protocol) -> Deferred[Any]:
     """With its first two arguments, a `follower.Connect`."""
 
     def begin() -> Deferred[Any]:
         host, port = split_address(address)
         host = host.strip("[]")
-        factory: Any = Factory.forProtocol(lambda: protocol)
-        factory.noisy = False
+        factory: Any = _GivenProtocol(protocol)
         if tls is not None:
             factory = TLSMemoryBIOFactory(tls.creator_for(host), True, factory, reactor)
             factory.noisy = False

@@ -19,7 +19,8 @@ from twisted.python.failure import Failure
 
 from znoded.net.polling import PolledServer
 from znoded.net.proxy_header import InvalidHeader, may_be_header, parse_header
-from znoded.net.rate_limited_log import Complaints
+from znoded.net.rate_limited_log import ClientLog
+from znoded.net.reactor_types import Reactor
 
 #: So many connections may wait for their header even when the listener is full.
 WAITING_LEAST = 32
@@ -31,7 +32,7 @@ class Balancers:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         key: str,
         networks: Sequence[str],
         timeout_ms: int,
@@ -45,7 +46,7 @@ class Balancers:
         self.key = key
         self.is_health_check = is_health_check
         self.is_listed = lru_cache(maxsize=1024)(self._is_listed)
-        self.complaints = Complaints(lambda: int(reactor.seconds() * 1000))
+        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self._reactor = reactor
         self._networks = [ip_network(network, strict=False) for network in networks]
         self._timeout_ms = timeout_ms

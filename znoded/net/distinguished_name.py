@@ -7,8 +7,9 @@ DER encoding.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import NamedTuple
+from cryptography.x509 import Certificate
+
+from znoded.net.der import Element, elements
 
 #: The attribute types that RFC 2253 gives a keyword; Java writes all others as dotted numbers.
 KEYWORDS = {
@@ -28,31 +29,11 @@ KEYWORDS = {
 STRING_TAGS = frozenset((0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E))
 ESCAPED = ',=+<>#;"\\'
 EXPLICIT_VERSION = 0xA0
-#: The first two numbers of an object identifier share one: the top, 0 to 2, stands in it this many times (X.690, 8.19).
-ARCS_PER_TOP = 40
 
 
-class Element(NamedTuple):
-    """One element of DER: its tag, its content, and all of its bytes."""
-
-    tag: int
-    content: bytes
-    whole: bytes
-
-
-def elements(der: bytes) -> Iterator[Element]:
-    """The elements that follow each other in `der`, which OpenSSL has parsed before: it is taken to be well formed."""
-    position = 0
-    while position < len(der):
-        tag, length = der[position], der[position + 1]
-        start = position + 2
-        if length & 0x80:
-            size = length & 0x7F
-            length = int.from_bytes(der[start : start + size], "big")
-            start += size
-        end = start + length
-        yield Element(tag, der[start:end], der[position:end])
-        position = end
+def subject_rfc2253(certificate: Certificate) -> bytes:
+    """The subject as Java's X500Principal.getName() gives it, which is what x509 ACLs hold (protocol facts 13)."""
+    return rfc2253(subject_of(certificate.tbs_certificate_bytes)).encode()
 
 
 def subject_of(tbs_certificate: bytes) -> bytes:
@@ -72,21 +53,10 @@ def rfc2253(name: bytes) -> str:
 
 def _assertion(attribute: Element) -> str:
     kind, value = elements(attribute.content)
-    dotted = _dotted(kind.content)
+    dotted = kind.oid
     if dotted not in KEYWORDS or value.tag not in STRING_TAGS:
         return f"{KEYWORDS.get(dotted, dotted)}=#{value.whole.hex()}"
     return f"{KEYWORDS[dotted]}={_escaped(value.content.decode(errors='replace'))}"
-
-
-def _dotted(oid: bytes) -> str:
-    numbers = [0]
-    for byte in oid:
-        numbers[-1] = numbers[-1] << 7 | byte & 0x7F
-        if not byte & 0x80:
-            numbers.append(0)
-    first, *others = numbers[:-1]
-    top = min(first // ARCS_PER_TOP, 2)
-    return ".".join(map(str, (top, first - ARCS_PER_TOP * top, *others)))
 
 
 def _escaped(value: str) -> str:

@@ -18,6 +18,8 @@ from twisted.internet.interfaces import IReactorCore
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from znoded.net.reactor_types import Reactor
+
 EXIT_STATUS = 1
 #: How long the rest of the process may take to wind up; what failed may be what it waits for.
 GRACE_S = 5.0
@@ -86,7 +88,7 @@ def limit_stop(reactor: IReactorCore, drain_s: float = 0.0) -> Callable[[], None
     return timer.cancel
 
 
-async def until_next_signal(reactor: Any, waiting: Deferred[Any]) -> None:
+async def until_next_signal(reactor: Reactor, waiting: Deferred[Any]) -> None:
     """During a stop, wait for `waiting`; another SIGTERM or SIGINT cancels it."""
     if waiting.called:
         return

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import Any
 
 from twisted.logger import Logger
 
+from znoded.net.reactor_types import Reactor
 from znoded.net.time_share import TimeShare
 
 #: Handshakes may take at least this long in each reactor iteration.
@@ -20,7 +20,7 @@ log = Logger()
 class HandshakeQueue:
     """Runs handshakes in the order of their arrival: at once while the iteration has time left, else in a later one."""
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._waiting: deque[Callable[[], None]] = deque()
         self._share = TimeShare(SLICE_S)

@@ -14,6 +14,7 @@ LOCALHOST = "localhost"
 #: Names of Kubernetes services, which no public DNS zone can hold. A service-mesh sidecar passes requests for them on
 #: through loopback.
 CLUSTER_SUFFIXES = (".svc", ".svc.cluster.local")
+PRIVATE_SUFFIXES = (*CLUSTER_SUFFIXES, ".local", ".localdomain", ".internal", ".home.arpa")
 
 
 def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: object) -> bool:
@@ -24,8 +25,14 @@ def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: obje
     """
     if not names and not is_loopback(str(getattr(local_address, "host", ""))):
         return True
-    asked = [_name(host) for host in hosts]
+    asked = [name_of(host) for host in hosts]
     return all(_is_known(name, names) or (not names and name.endswith(CLUSTER_SUFFIXES)) for name in asked)
+
+
+def is_private(hosts: Sequence[bytes], names: Collection[str]) -> bool:
+    """Whether each Host header has an address, one of `names`, or a name that no stranger can register."""
+    asked = map(name_of, hosts)
+    return all(_is_known(name, names) or "." not in name or name.endswith(PRIVATE_SUFFIXES) for name in asked)
 
 
 def _is_known(name: str, names: Collection[str]) -> bool:
@@ -33,7 +40,7 @@ def _is_known(name: str, names: Collection[str]) -> bool:
     return name == "" or is_local or name in names or _is_address(name)
 
 
-def _name(host: bytes) -> str:
+def name_of(host: bytes) -> str:
     """The host without its port."""
     text = host.decode("latin-1").strip().lower()
     if text.startswith("["):

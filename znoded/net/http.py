@@ -6,10 +6,10 @@ and 500 lines.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import Enum, auto
 from io import BytesIO
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.error import ConnectionDone
 from twisted.logger import LogEvent, Logger, LogLevel, globalLogPublisher
@@ -17,6 +17,8 @@ from twisted.python.failure import Failure
 from twisted.web.http import HTTPChannel
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
+
+from znoded.net.reactor_types import Reactor
 
 DONE = Failure(ConnectionDone())
 #: From the first byte of a connection, or the end of its last request, to the whole of the next one. A client has the
@@ -156,6 +158,45 @@ class LimitedRequest(Request):
     is_gone = False
     _body_bytes = 0
     _is_refused = False
+    #: The name that its Negotiate token proved, which is kept because a token is accepted only once.
+    kerberos_name: bytes | None = None
+
+    if TYPE_CHECKING:  # Twisted has no types for these
+        method: bytes
+        path: bytes
+        uri: bytes
+
+        def getHost(self) -> object: ...
+        def isSecure(self) -> bool: ...
+        def setHeader(self, name: bytes, value: bytes) -> None: ...
+        def finish(self) -> None: ...
+        def registerProducer(self, producer: object, streaming: bool) -> None: ...
+        def unregisterProducer(self) -> None: ...
+
+    @property
+    def body(self) -> bytes:
+        """Only until the request's resource has returned: the answer may take its time."""
+        return self._body.getvalue()
+
+    @property
+    def query(self) -> Mapping[bytes, list[bytes]]:
+        """The values of each parameter in its URL."""
+        return self.args or {}
+
+    @property
+    def hosts(self) -> list[bytes]:
+        """Its Host headers."""
+        return list(self.requestHeaders.getRawHeaders(b"host", ()))
+
+    @property
+    def peer(self) -> tuple[str, int]:
+        """The client's address and port, for the log."""
+        peer = self.getClientAddress()  # type: ignore[no-untyped-call]
+        return getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
+
+    def on_gone(self, act: Callable[[], object]) -> None:
+        """Call `act` if the client leaves before the answer is finished."""
+        self.notifyFinish().addErrback(lambda _lost: act())
 
     def gotLength(self, length: int | None) -> None:
         self.content = self._body = BytesIO()
@@ -182,7 +223,7 @@ class LimitedRequest(Request):
 
     def _serve(self, command: bytes, path: bytes, version: bytes) -> None:
         super().requestReceived(command, path, version)  # type: ignore[no-untyped-call]
-        self.content = BytesIO()  # it was read, and the answer may take its time
+        self.content = self._body = BytesIO()
 
     def write(self, data: bytes) -> None:
         super().write(data)  # type: ignore[no-untyped-call]
@@ -206,11 +247,13 @@ class LimitedRequest(Request):
 class LimitedSite(Site):
     """Keeps no access log and shows no tracebacks. A subclass says who may connect and how a refusal is worded."""
 
+    reactor: Reactor
+
     noisy = False
     displayTracebacks = False
 
     def __init__(
-        self, root: Resource, request_class: type[LimitedRequest], reactor: Any, body_limit_bytes: int
+        self, root: Resource, request_class: type[LimitedRequest], reactor: Reactor, body_limit_bytes: int
     ) -> None:
         super().__init__(  # type: ignore[no-untyped-call]
             root, request_class, timeout=REQUEST_TIMEOUT_S, reactor=reactor, parsePOSTFormSubmission=False
@@ -220,7 +263,7 @@ class LimitedSite(Site):
         self.bodies_bytes = 0
         self.open_channels: set[LimitedChannel] = set()
 
-    def takes_body(self, request: Any, size_bytes: int) -> bool:
+    def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
         """Whether a request, of which the headers are known, may have a body of this size."""
         return size_bytes <= self.body_limit_bytes
 
@@ -245,5 +288,5 @@ class LimitedSite(Site):
         """No HTTP/2: a stream needs its connection for itself."""
         return [b"http/1.1"]
 
-    def log(self, request: Any) -> None:
+    def log(self, request: object) -> None:
         """Say nothing about a request."""

@@ -1,28 +1,39 @@
-"""Reads the key stores and trust stores of Java programs: PEM, PKCS12 and JKS, told apart by their content."""
+"""Reads the key stores and trust stores of Java programs, PKCS12 and JKS, which are told apart by their content."""
 
 from __future__ import annotations
 
 import hashlib
 import hmac
 import re
+import struct
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from io import BytesIO
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key, pkcs12
-from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certificate, load_pem_x509_certificates
+from cryptography.hazmat.primitives.serialization import load_der_private_key, pkcs12
+from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certificate, load_pem_x509_certificate
+from twisted.logger import Logger
 
-STORE_BYTES_MOST = 16 << 20
-PASSWORD_BYTES_MOST = 4096
+from znoded.input_files import read_pem_or_der, read_text
+from znoded.net import pkcs12_bags
+from znoded.net.der import elements
+
+MAX_PASSWORD_BYTES = 4096
 
 _JKS_MAGIC = bytes.fromhex("feedfeed")
 _JKS_SALT = b"Mighty Aphrodite"
 _JKS_KEY, _JKS_TRUSTED = 1, 2
 _SHA1_BYTES = 20
 _DER_SEQUENCE = b"\x30"
-_PEM_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
+_PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
+
+log = Logger()
+
+Opened = TypeVar("Opened")
 
 
 class TlsFilesError(ValueError):
@@ -41,19 +52,17 @@ class Password:
         if not self.path:
             return self.text
         try:
-            with open(self.path, "rb") as file:
-                text = file.read(PASSWORD_BYTES_MOST).decode("utf-8-sig", errors="replace")
+            text = read_text(self.path, fallback="latin-1", max_bytes=MAX_PASSWORD_BYTES)
         except OSError as error:
             raise TlsFilesError(f"{self.path} cannot be read: {error.strerror}") from error
         return text.removesuffix("\n").removesuffix("\r")
 
 
-class KeyStore(NamedTuple):
-    """The first private key with its `chain`, own certificate first. `certificates` are all that a trust store has."""
+class KeyEntry(NamedTuple):
+    """A private key with its `chain`, own certificate first."""
 
-    private_key: PrivateKeyTypes | None
+    private_key: PrivateKeyTypes
     chain: list[Certificate]
-    certificates: list[Certificate]
 
 
 def is_binary_store(path: str) -> bool:
@@ -66,40 +75,119 @@ def is_binary_store(path: str) -> bool:
     return head == _JKS_MAGIC or (head.startswith(_DER_SEQUENCE) and head[1:2] >= b"\x80")
 
 
-def load_store(path: str, password: str = "") -> KeyStore:
-    """The password is that of the store and of its key. Raises TlsFilesError."""
+def load_keys(path: str, password: str = "") -> list[KeyEntry]:
+    """The keys of a binary store that open with the store's password; at least one. Raises TlsFilesError."""
+    keys = _load(path, password, _jks_keys, _pkcs12_keys)
+    if not keys:
+        raise TlsFilesError(f"{path} has no private key with a certificate, or its password is missing")
+    return keys
+
+
+def load_trusted(path: str, password: str = "") -> list[Certificate]:
+    """What a binary store trusts, as in Java: its trusted entries and the certificates of its keys.
+
+    The CAs in the chain of a key do not count. Raises TlsFilesError.
+    """
+    entries, chains = _load(path, password, _jks_certificates, _pkcs12_certificates)
+    if not entries and not chains:
+        raise TlsFilesError(f"{path} has no certificate to trust")
+    if not entries and any(len(chain) > 1 for chain in chains):
+        log.warn(
+            "the trust store {path} has no trusted entry, so it trusts only the certificate of its own key; add the CA "
+            "with keytool -importcert, or use a PEM file of it",
+            path=path,
+        )
+    return list(dict.fromkeys([*entries, *(chain[0] for chain in chains)]))
+
+
+def pem_certificates(content: bytes) -> Iterator[Certificate]:
+    """Without those that only OpenSSL can parse, as some in the bundles of operating systems."""
+    for block in _PEM_CERTIFICATE.findall(content):
+        with suppress(ValueError, InvalidVersion):
+            yield load_pem_x509_certificate(block)
+
+
+def with_password(open_with: Callable[[str], Opened], password: str) -> Opened:
+    """A password that fails is tried without the blanks around it, which `echo` on Windows and editors leave."""
+    if password != password.strip():
+        with suppress(ValueError):
+            return open_with(password)
+    return open_with(password.strip())
+
+
+def _load(
+    path: str, password: str, from_jks: Callable[[bytes, str], Opened], from_pkcs12: Callable[[bytes, str], Opened]
+) -> Opened:
     try:
-        with open(path, "rb") as file:
-            data = file.read(STORE_BYTES_MOST)
-        if data.startswith(_JKS_MAGIC):
-            return _jks(data, password)
-        if b"-----BEGIN " in data:
-            return _pem(data, password)
-        if data.startswith(_DER_SEQUENCE):
-            return _pkcs12(data, password)
-        raise ValueError("it is not PEM, PKCS12 or JKS; convert it with keytool -importkeystore")
+        data = read_pem_or_der(path)
+        parse = from_jks if data.startswith(_JKS_MAGIC) else from_pkcs12
+        return with_password(lambda each: parse(data, each), password)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidVersion) as error:
         raise TlsFilesError(f"{path} cannot be used for TLS: {error}") from error
+    except (IndexError, StopIteration, RuntimeError, struct.error) as error:
+        raise TlsFilesError(f"{path} cannot be used for TLS: it is not a well-formed store") from error
 
 
-def _pem(data: bytes, password: str) -> KeyStore:
-    certificates = load_pem_x509_certificates(data)
-    if not _PEM_KEY.search(data):
-        return KeyStore(None, [], certificates)
-    private_key = load_pem_private_key(data, password.encode() if b"ENCRYPTED" in data else None)
-    return KeyStore(private_key, certificates, certificates)
+# ---- PKCS12
 
 
-def _pkcs12(data: bytes, password: str) -> KeyStore:
-    private_key, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
+def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificate]]:
+    """Its keys, and all its certificates."""
+    next(elements(data))  # says that a file is cut short, which the library does not
+    first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
     certificates = [own, *others] if own else others
-    return KeyStore(private_key, certificates if private_key and own else [], certificates)
+    keys = [first] if first else []
+    for encoded, is_encrypted in list(pkcs12_bags.private_keys(data))[len(keys) :]:
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            keys.append(load_der_private_key(encoded, password.encode() if is_encrypted else None))
+    pairs = ((key, each) for key in keys for each in dict.fromkeys(certificates) if _is_of(key, each))
+    return [KeyEntry(key, _chain(own, certificates)) for key, own in pairs], certificates
 
 
-def _jks(data: bytes, password: str) -> KeyStore:
-    """As in Java, the checksum is not looked at without a password."""
+def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
+    return _pkcs12(data, password)[0]
+
+
+def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
+    """The trusted entries and the chains. Without a key all are trusted: `openssl pkcs12 -nokeys` marks none."""
+    keys, certificates = _pkcs12(data, password)
+    if not keys:
+        return certificates, []
+    entries = map(load_der_x509_certificate, pkcs12_bags.trusted_certificates(data, password))
+    return list(entries), [key.chain for key in keys]
+
+
+def _is_of(key: PrivateKeyTypes, certificate: Certificate) -> bool:
+    with suppress(ValueError, UnsupportedAlgorithm):
+        return certificate.public_key() == key.public_key()
+    return False
+
+
+def _chain(own: Certificate, certificates: Sequence[Certificate]) -> list[Certificate]:
+    """PKCS12 stores no chains. Of several CAs with the issuer's name, the one that signed and lasts longest counts."""
+    chain = [own]
+    while chain[-1].issuer != chain[-1].subject:
+        issuers = [each for each in certificates if each.subject == chain[-1].issuer and each not in chain]
+        if not issuers:
+            break
+        chain.append(max(issuers, key=lambda each: (_has_signed(each, chain[-1]), each.not_valid_after_utc)))
+    return chain
+
+
+def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:
+    with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        certificate.verify_directly_issued_by(issuer)
+        return True
+    return False
+
+
+# ---- JKS
+
+
+def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[bytes, list[Certificate]]]]:
+    """Its trusted entries, and its encrypted keys with their chains. As in Java, no password means no checksum."""
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
         raise ValueError("the password is wrong, or the file is damaged")
@@ -111,41 +199,44 @@ def _jks(data: bytes, password: str) -> KeyStore:
             _take(stream, _number(stream, 2))
         return load_der_x509_certificate(_take(stream, _number(stream, 4)))
 
-    store = KeyStore(None, [], [])
+    entries, keys = [], []
     for _ in range(_number(stream, 4)):
         kind = _number(stream, 4)
         _take(stream, _number(stream, 2) + 8)  # alias and date
         if kind == _JKS_TRUSTED:
-            store.certificates.append(certificate())
+            entries.append(certificate())
         elif kind == _JKS_KEY:
-            protected, chain = _take(stream, _number(stream, 4)), [certificate() for _ in range(_number(stream, 4))]
-            store.certificates.extend(chain[:1])
-            if store.private_key is None and password:
-                store = store._replace(private_key=_jks_key(protected, secret), chain=chain)
+            keys.append((_take(stream, _number(stream, 4)), [certificate() for _ in range(_number(stream, 4))]))
         else:
             raise ValueError(f"a JKS entry of the unknown kind {kind}")
-    return store
+    return entries, [(protected, chain) for protected, chain in keys if chain]
 
 
-def _jks_key(protected: bytes, secret: bytes) -> PrivateKeyTypes:
+def _jks_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
+    entries, keys = _jks(data, password)
+    return entries, [chain for _, chain in keys]
+
+
+def _jks_keys(data: bytes, password: str) -> list[KeyEntry]:
+    """As in Java, a key with another password is passed over."""
+    _, locked = _jks(data, password)
+    secret = password.encode("utf-16-be")
+    keys = [KeyEntry(key, chain) for protected, chain in locked if (key := _jks_key(protected, secret))]
+    if password and locked and not keys:
+        raise ValueError("its key has another password than the store")
+    return keys
+
+
+def _jks_key(protected: bytes, secret: bytes) -> PrivateKeyTypes | None:
     """A DER sequence of the algorithm and a string: a salt, the key XOR a chain of SHA-1 values, and a checksum."""
-    fields = BytesIO(_der_value(BytesIO(protected)))
-    _der_value(fields)
-    value = _der_value(fields)
+    value = next(elements(protected)).parts[1].content
     block, encrypted, mask = value[:_SHA1_BYTES], value[_SHA1_BYTES:-_SHA1_BYTES], bytearray()
     while len(mask) < len(encrypted):
         block = _sha1(secret + block)
         mask += block
     key = bytes(byte ^ other for byte, other in zip(encrypted, mask, strict=False))
-    if not hmac.compare_digest(_sha1(secret + key), value[-_SHA1_BYTES:]):
-        raise ValueError("its key has another password than the store")
-    return load_der_private_key(key, None)
-
-
-def _der_value(stream: BytesIO) -> bytes:
-    _take(stream, 1)
-    length = _number(stream, 1)
-    return _take(stream, _number(stream, min(length & 0x7F, 4)) if length & 0x80 else length)
+    is_right = hmac.compare_digest(_sha1(secret + key), value[-_SHA1_BYTES:])
+    return load_der_private_key(key, None) if is_right else None
 
 
 def _number(stream: BytesIO, size_bytes: int) -> int:

@@ -27,6 +27,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.net.balancers import Balancers
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls import CIPHERS, ReloadingContext, TlsSettings
 from znoded.net.tls_transport import TlsFactory
 
@@ -57,9 +58,23 @@ class Listener:
         """Where it listens."""
         return self.ports[0].getHost()
 
+    def url(self, *, has_tls: bool) -> str:
+        """For a browser on this machine, if it serves HTTP. `has_tls` is whether TLS was added to its endpoint."""
+        scheme = "https" if has_tls or self.endpoint.startswith("ssl:") else "http"
+        address = self.getHost()
+        return f"{scheme}://{reached_at(address)}/" if hasattr(address, "port") else reached_at(address)
+
     def stopListening(self) -> Deferred[Any]:
         """Accept nothing more; open connections stay."""
         return gatherResults([maybeDeferred(port.stopListening) for port in self.ports])
+
+
+def reached_at(address: Any) -> str:
+    """How a program on this machine reaches a listener's address: HOST:PORT, or the path of a UNIX socket."""
+    if not hasattr(address, "port"):
+        return os.fsdecode(address.name or "")
+    host = "localhost" if address.host in ("0.0.0.0", "::") else address.host
+    return f"[{host}]:{address.port}" if ":" in host else f"{host}:{address.port}"
 
 
 class _Tcp(NamedTuple):
@@ -82,7 +97,7 @@ class _DualStackServer(Server):
 
 
 async def listen(
-    reactor: Any, endpoint: str, factory: Any, *, framed: bool = False, balancers: Balancers | None = None
+    reactor: Reactor, endpoint: str, factory: Any, *, framed: bool = False, balancers: Balancers | None = None
 ) -> Listener:
     """Listen at `endpoint`. Raises CannotListenError or TlsFilesError.
 
@@ -99,7 +114,7 @@ async def listen(
     return Listener(await _listen_at_name(reactor, tcp, factory), endpoint)
 
 
-def wrapped_factory(reactor: Any, endpoint: str, factory: Any, *, framed: bool, balancers: Balancers | None) -> Any:
+def wrapped_factory(reactor: Reactor, endpoint: str, factory: Any, *, framed: bool, balancers: Balancers | None) -> Any:
     """What `listen` puts around `factory`: the TLS of an `ssl:` endpoint, and the reader of PROXY headers."""
     tcp = _parse(endpoint)
     if tcp and tcp.tls:
@@ -113,7 +128,12 @@ def is_plain_socket(endpoint: str) -> bool:
 
 
 async def listen_all(
-    reactor: Any, described: Sequence[str], factory: Any, *, framed: bool = False, balancers: Balancers | None = None
+    reactor: Reactor,
+    described: Sequence[str],
+    factory: Any,
+    *,
+    framed: bool = False,
+    balancers: Balancers | None = None,
 ) -> list[Listener]:
     """Listen at several endpoints, which may divide a port between the IP families: `tcp:2181` and `tcp6:2181`."""
     places = {endpoint: _parse(endpoint) for endpoint in described}
@@ -128,7 +148,7 @@ async def listen_all(
     return [opened[endpoint] for endpoint in places if endpoint in opened]
 
 
-def _listen_everywhere(reactor: Any, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
+def _listen_everywhere(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
     try:
         ipv6 = _listen_tcp(reactor, tcp._replace(interface="::"), factory)
     except CannotListenError as error:
@@ -141,7 +161,7 @@ def _listen_everywhere(reactor: Any, tcp: _Tcp, factory: Any) -> list[IListening
     return [ipv6]
 
 
-async def _listen_at_name(reactor: Any, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
+async def _listen_at_name(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
     """On each address of the name that this machine has. A new pod's name may be unknown, or lead to the old pod."""
     began_s = reactor.seconds()
     is_first = True
@@ -163,14 +183,14 @@ async def _listen_at_name(reactor: Any, tcp: _Tcp, factory: Any) -> list[IListen
         await deferLater(reactor, NAME_RETRY_S)
 
 
-async def _addresses_of(reactor: Any, name: str) -> list[str]:
+async def _addresses_of(reactor: Reactor, name: str) -> list[str]:
     if name.lower() == "localhost":
         return ["127.0.0.1", "::1"]
     found = await deferToThreadPool(reactor, reactor.getThreadPool(), socket.getaddrinfo, name, None)
     return list(dict.fromkeys(str(address[0]) for *_, address in found))
 
 
-def _listen_at_addresses(reactor: Any, tcp: _Tcp, factory: Any, addresses: list[str]) -> list[IListeningPort]:
+def _listen_at_addresses(reactor: Reactor, tcp: _Tcp, factory: Any, addresses: list[str]) -> list[IListeningPort]:
     ports: list[Any] = []
     for address in addresses:
         number = ports[0].getHost().port if ports else tcp.port
@@ -182,7 +202,7 @@ def _listen_at_addresses(reactor: Any, tcp: _Tcp, factory: Any, addresses: list[
     return ports
 
 
-def _listen_tcp(reactor: Any, tcp: _Tcp, factory: Any) -> IListeningPort:
+def _listen_tcp(reactor: Reactor, tcp: _Tcp, factory: Any) -> IListeningPort:
     port: IListeningPort = reactor.listenTCP(tcp.port, factory, tcp.backlog, tcp.interface)
     if isinstance(port, Port):
         # Small answers leave at once. Connections inherit the option, so it is not set for each.

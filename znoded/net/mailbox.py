@@ -6,11 +6,12 @@ import json
 import socket
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
+
+from znoded.net.reactor_types import Reactor
 
 #: Sockets in one datagram, and the size of its text.
 SOCKETS_MOST = 32
@@ -32,7 +33,7 @@ class Mailbox:
     def __init__(self, end: socket.socket) -> None:
         end.setblocking(False)
         self._end = end
-        self._reactor: Any = None
+        self._reactor: Reactor | None = None
         self._take: Take
 
     @classmethod
@@ -68,7 +69,7 @@ class Mailbox:
             return None
         return float(time.monotonic() - json.loads(text)[0])
 
-    def start_reading(self, reactor: Any, take: Take) -> None:
+    def start_reading(self, reactor: Reactor, take: Take) -> None:
         """Call `take(label, sockets)` for each datagram."""
         self._reactor, self._take = reactor, take
         reactor.addReader(self)

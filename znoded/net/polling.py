@@ -26,6 +26,7 @@ from zope.interface import implementer
 
 from znoded.net.open_files import room_for_connections
 from znoded.net.reactor import has_epoll
+from znoded.net.reactor_types import Reactor
 from znoded.net.time_share import TimeShare
 
 RECEIVE_BYTES = 64 * 1024
@@ -46,7 +47,7 @@ _LOST = Failure(ConnectionLost())
 class SocketPoller:
     """Accepts and reads many connections for a reactor."""
 
-    def __init__(self, reactor: Any, serve: Callable[[Sequence[tuple[Any, bytes]]], None]) -> None:
+    def __init__(self, reactor: Reactor, serve: Callable[[Sequence[tuple[Any, bytes]]], None]) -> None:
         """`serve` gets all that was received at one time: a protocol and its bytes for each connection."""
         self._reactor = reactor
         self._serve = serve
@@ -96,7 +97,7 @@ class SocketPoller:
         Returns whether more may wait and there are descriptors for them: refused ones are closed only later.
         """
         # Not `socket.accept`: it makes enums of family and type for each client, which adds half of the kernel's time.
-        accept, family, kind = cast(Any, port.socket)._accept, port.socket.family, port.socket.type
+        accept, family, kind = cast(Any, port.socket)._accept, port.addressFamily, port.socketType
         clients: list[tuple[socket.SocketType, Any]] = []
         while len(clients) < ACCEPT_LIMIT:
             try:

@@ -16,6 +16,7 @@ from twisted.logger import ILogObserver, Logger, textFileLogObserver
 
 from znoded.net.json_log import JsonFileObserver, JsonSyslogObserver
 from znoded.net.log_file import LogFile
+from znoded.net.reactor_types import Reactor
 
 DEFAULT_PID_FILE = "twistd.pid"
 DEFAULT_LOG_FILE = "twistd.log"
@@ -45,7 +46,9 @@ def prepare_process(twistd_options: MutableMapping[str, Any]) -> None:
 class ProcessService(MultiService):
     """The top service. When twistd adopts it, it takes over the log file and the signals SIGHUP and SIGUSR1."""
 
-    def __init__(self, twistd_options: MutableMapping[str, Any] | None, reactor: Any, log_format: str = "text") -> None:
+    def __init__(
+        self, twistd_options: MutableMapping[str, Any] | None, reactor: Reactor, log_format: str = "text"
+    ) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self._options = twistd_options
         self._reactor = reactor

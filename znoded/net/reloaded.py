@@ -25,13 +25,22 @@ class Reloaded(Generic[Value]):
     """
 
     def __init__(
-        self, paths: Sequence[str], load: Callable[[], Value], clock: Callable[[], float] = time.monotonic
+        self,
+        paths: Sequence[str],
+        load: Callable[[], Value],
+        clock: Callable[[], float] = time.monotonic,
+        is_outdated: Callable[[Value], bool] = lambda value: False,
     ) -> None:
-        """`load` raises ValueError if the files are unusable; this first call passes that on."""
+        """`load` raises ValueError if the files are unusable; this first call passes that on.
+
+        A value that `is_outdated` is made again although its files are the same.
+        """
+        self._is_outdated = is_outdated
         self._paths = paths
         self._load = load
         self._clock = clock
-        self._loaded = self._reported = self._stamps()
+        self._loaded = self._stamps()
+        self._reported: list[Stamp] | None = None
         self._value = load()
         self._checked_s = clock()
 
@@ -45,7 +54,7 @@ class Reloaded(Generic[Value]):
 
     def _reload_if_changed(self) -> None:
         stamps = self._stamps()  # before the files are read: the next check sees a change made meanwhile
-        if stamps == self._loaded:
+        if stamps == self._loaded and not self._is_outdated(self._value):
             return
         try:
             self._value = self._load()

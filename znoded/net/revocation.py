@@ -21,6 +21,8 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from twisted.logger import Logger
 
+from znoded.input_files import read_pem_or_der
+
 LIST_BYTES_MOST = 32 << 20
 URLS_MOST = 64
 #: As Java's own cache of lists.
@@ -76,8 +78,7 @@ class RevocationList:
 
 def read_lists(path: str) -> list[RevocationList]:
     """The lists in a PEM or DER file. Raises OSError or ValueError."""
-    with open(path, "rb") as file:
-        return _parse(file.read(LIST_BYTES_MOST))
+    return _parse(read_pem_or_der(path, LIST_BYTES_MOST))
 
 
 def _parse(data: bytes) -> list[RevocationList]:

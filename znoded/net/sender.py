@@ -19,15 +19,18 @@ PART_BYTES = 64 * 1024
 
 
 class Sender:
-    """Writes to one transport. `blocked` is true while the peer has not taken what was written before."""
+    """Writes to one transport. `blocked` is true while the peer has not taken what was written before.
 
-    __slots__ = ("_resumed", "_transport", "blocked")
+    `is_broken` is true once a write has failed, or the transport has told the sender that the connection is gone.
+    """
+
+    __slots__ = ("_resumed", "_transport", "blocked", "is_broken")
 
     def __init__(self, transport: Any, resumed: Callable[[], None]) -> None:
         """`resumed` is called each time the sender stops being blocked."""
         self._transport = transport
         self._resumed = resumed
-        self.blocked = False
+        self.blocked = self.is_broken = False
 
     def send(self, data: bytes) -> None:
         """Write `data`, which must not be empty. Never raises: a broken connection is reported by the transport."""
@@ -72,6 +75,7 @@ class PlainSender(Sender):
         except (BlockingIOError, InterruptedError):
             sent = 0
         except OSError:
+            self.is_broken = True
             self._transport.abortConnection()
             return
         if sent < len(data):
@@ -101,6 +105,7 @@ class PlainSender(Sender):
         except (BlockingIOError, InterruptedError):
             pass
         except OSError:
+            self.is_broken = True
             self._transport.abortConnection()
             self.blocked = True
             return 0
@@ -129,7 +134,7 @@ class PlainSender(Sender):
         self._resumed()
 
     def stopProducing(self) -> None:
-        """The connection is gone; nothing is left to resume."""
+        self.is_broken = True
 
     def finish(self) -> None:
         if self.blocked:
@@ -165,7 +170,7 @@ class QueuedSender(Sender):
         self._resumed()
 
     def stopProducing(self) -> None:
-        self.blocked = True
+        self.blocked = self.is_broken = True
 
     def finish(self) -> None:
         self._transport.unregisterProducer()

@@ -3,7 +3,42 @@
 from __future__ import annotations
 
 import socket
+import sys
 from contextlib import suppress
+from typing import Any
+
+#: Linux's numbers, which Python does not name. The last two came with Linux 6.15.
+TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
+#: The least time that TCP adds to the round trip before it sends a packet again; its default is 200 ms. A kernel with a
+#: coarse timer refuses the second value, and keeps the first.
+RETRANSMIT_LEAST_MS = (20, 8)
+#: The longest pause between two retransmissions; the default is two minutes.
+RETRANSMIT_MOST_MS = 1_000
+
+
+def tcp_socket_of(transport: Any) -> socket.socket | None:
+    """The TCP socket under a transport, with or without TLS; None if there is none."""
+    tcp = getattr(transport, "transport", transport)
+    handle = tcp.getHandle() if hasattr(tcp, "getHandle") else None
+    return handle if isinstance(handle, socket.socket) and handle.family in (socket.AF_INET, socket.AF_INET6) else None
+
+
+def retransmit_quickly(connection: socket.socket) -> None:
+    """Have Linux repair lost packets in milliseconds. With its defaults, 20 % loss stalls a connection for seconds.
+
+    BBR takes steady loss for a rate limit, and then paces a quiet connection to a trickle, so it is replaced. Any user
+    may choose Reno. An option that the system lacks or refuses is left out.
+    """
+    if sys.platform != "linux":
+        return
+    least = [(TCP_RTO_MIN_US, least_ms * 1000) for least_ms in RETRANSMIT_LEAST_MS]
+    for option, value in [(TCP_THIN_LINEAR_TIMEOUTS, 1), (TCP_RTO_MAX_MS, RETRANSMIT_MOST_MS), *least]:
+        with suppress(OSError):
+            connection.setsockopt(socket.IPPROTO_TCP, option, value)
+    for algorithm in (b"cubic", b"reno"):
+        with suppress(OSError):
+            if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).startswith(b"bbr"):
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, algorithm)
 
 
 def detect_dead_peer(connection: socket.socket, timeout_s: int) -> None:
@@ -14,10 +49,11 @@ def detect_dead_peer(connection: socket.socket, timeout_s: int) -> None:
     """
     with suppress(OSError):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    idle_s = max(1, timeout_s // 2)  # the timeout includes it, and must leave room for several probes
     options = {
         "TCP_USER_TIMEOUT": timeout_s * 1000,
-        "TCP_KEEPIDLE": timeout_s,
-        "TCP_KEEPALIVE": timeout_s,  # the same on macOS
+        "TCP_KEEPIDLE": idle_s,
+        "TCP_KEEPALIVE": idle_s,  # the same on macOS
         "TCP_KEEPINTVL": 1,
         "TCP_KEEPCNT": timeout_s,
     }

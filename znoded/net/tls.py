@@ -1,7 +1,7 @@
-"""TLS contexts for clients, peers and HTTP, reloaded when their files change; and the names in certificates.
+"""TLS contexts for clients, peers and HTTP, reloaded when their files change.
 
-Every listener and dialler gets its context from `make_context`. A new setting is a field of `TlsSettings` and a line in
-one of its three steps: protocols and ciphers, the own identity, the trusted CAs.
+Every listener and dialler gets its context from `make_contexts`. A new setting is a field of `TlsSettings` and a line
+in one of its three steps: protocols and ciphers, the own identity, the trusted CAs.
 """
 
 from __future__ import annotations
@@ -10,23 +10,36 @@ import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from cryptography.x509 import Certificate, load_pem_x509_certificates
+from cryptography.x509 import load_pem_x509_certificates
 from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator
 from zope.interface import implementer
 
-from znoded.net.distinguished_name import rfc2253, subject_of
-from znoded.net.key_stores import Password, TlsFilesError, is_binary_store, load_store
+from znoded.input_files import read_pem_or_der
+from znoded.net.distinguished_name import subject_rfc2253
+from znoded.net.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
+from znoded.net.key_stores import (
+    KeyEntry,
+    Password,
+    TlsFilesError,
+    is_binary_store,
+    load_keys,
+    load_trusted,
+    pem_certificates,
+    with_password,
+)
 from znoded.net.reloaded import Reloaded
-from znoded.net.revocation import DistributionPoints, RevocationList, read_lists, why_refused
+from znoded.net.revocation import DistributionPoints, read_lists
+from znoded.net.trust import TlsConnection, Trust
 
 __all__ = [
-    "CIPHERS", "ReloadingContext", "TlsConnection", "TlsFilesError", "TlsSettings", "explained", "make_context",
+    "CIPHERS", "ReloadingContext", "TlsConnection", "TlsFilesError", "TlsSettings", "explained", "make_contexts",
     "subject_rfc2253",
 ]  # fmt: skip
 
@@ -35,10 +48,6 @@ CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20:!aNULL"
 VERSIONS = {"TLSv1.2": SSL.TLS1_2_VERSION, "TLSv1.3": SSL.TLS1_3_VERSION}
 #: By `client_auth`. Whoever dials always verifies.
 VERIFY_MODES = {"need": SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, "want": SSL.VERIFY_PEER}
-#: OpenSSL's usual verification errors, by their numbers.
-VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for this use (extended key usage)"}
-VERIFY_ERRORS |= dict.fromkeys((2, 7, 18, 19, 20, 21), "is not signed by a trusted CA")
-SHOWN_SUBJECT_CHARACTERS = 200
 
 Loaded = TypeVar("Loaded")
 
@@ -75,13 +84,15 @@ class TlsSettings:
         return [path for path in (*stores, self.password.path, self.ca_password.path) if path]
 
 
-class TlsConnection(SSL.Connection):
-    """Keeps what the verification of the other end's certificates found."""
+class Contexts(NamedTuple):
+    """The two differ if a key store has a key for each role. After `until`, other keys of it may be the best."""
 
-    #: The certificate that passed last. OpenSSL goes from the CA down, so it is the issuer of the next.
-    issuer: Certificate | None = None
-    #: Why a certificate was refused.
-    refusal = ""
+    server: SSL.Context
+    client: SSL.Context
+    until: datetime | None = None
+
+    def is_outdated(self) -> bool:
+        return self.until is not None and datetime.now(UTC) > self.until
 
 
 @implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
@@ -91,27 +102,46 @@ class ReloadingContext:
     def __init__(self, settings: TlsSettings, clock: Callable[[], float] = time.monotonic) -> None:
         """`clock` gives seconds that never go back. Raises TlsFilesError if the files are unusable now."""
         self._asks_clients = settings.client_auth in VERIFY_MODES
-        self._context = Reloaded(settings.paths, partial(make_context, settings, DistributionPoints()), clock)
+        load = partial(make_contexts, settings, DistributionPoints())
+        self._contexts = Reloaded(settings.paths, load, clock, Contexts.is_outdated)
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """The side that dials."""
-        return TlsConnection(self._context.current(), None)
+        return TlsConnection(self._contexts.current().client, None)
 
     def serverConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """The side that accepts."""
-        connection = TlsConnection(self._context.current(), None)
+        connection = TlsConnection(self._contexts.current().server, None)
         if not self._asks_clients:
             connection.set_verify(SSL.VERIFY_NONE)
         return connection
 
+    def would_accept(self, other: SSL.Connection) -> bool:
+        """Whether the certificate that a client showed on a connection of another listener would pass here too."""
+        trust, certificate = self._contexts.current().server.get_app_data(), other.get_peer_certificate()
+        if not self._asks_clients or certificate is None or trust is None:
+            return False
+        return bool(trust.accepts(certificate, other.get_peer_cert_chain() or ()))
 
-def make_context(settings: TlsSettings, points: DistributionPoints | None = None) -> SSL.Context:
-    """A context for `TlsConnection`s of TLS 1.2 and later. `points` keeps downloads. Raises TlsFilesError."""
-    context = SSL.Context(settings.method)
-    _set_protocols(context, settings)
-    _load_identity(context, settings)
-    _load_trust(context, settings, points or DistributionPoints())
-    return context
+
+def make_contexts(settings: TlsSettings, points: DistributionPoints | None = None) -> Contexts:
+    """Contexts for `TlsConnection`s of TLS 1.2 and later. `points` keeps downloads. Raises TlsFilesError."""
+
+    def make(load_identity: Callable[[SSL.Context], None]) -> SSL.Context:
+        context = SSL.Context(settings.method)
+        _set_protocols(context, settings)
+        load_identity(context)
+        _load_trust(context, settings, points or DistributionPoints())
+        return context
+
+    if not is_binary_store(settings.certificate):
+        context = make(partial(_load_pem_identity, settings))
+        return Contexts(context, context)
+    keys, now = load_keys(settings.certificate, settings.password.read()), datetime.now(UTC)
+    as_server, as_client = choose_keys(keys, AS_SERVER, now), choose_keys(keys, AS_CLIENT, now)
+    server = make(partial(_use_keys, settings.certificate, as_server))
+    client = server if as_client == as_server else make(partial(_use_keys, settings.certificate, as_client))
+    return Contexts(server, client, next_change(keys, now))
 
 
 def _set_protocols(context: SSL.Context, settings: TlsSettings) -> None:
@@ -129,27 +159,23 @@ def _set_protocols(context: SSL.Context, settings: TlsSettings) -> None:
         _load(context.load_tmp_dh, settings.dh_parameters, "Diffie-Hellman parameters")
 
 
-def _load_identity(context: SSL.Context, settings: TlsSettings) -> None:
+def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
     certificate, private_key, password = settings.certificate, settings.private_key, settings.password.read()
 
     def use_chain(path: str) -> None:
-        with open(path, "rb") as file:
-            for each in load_pem_x509_certificates(file.read()):
-                context.add_extra_chain_cert(each)
+        for each in load_pem_x509_certificates(read_pem_or_der(path)):
+            context.add_extra_chain_cert(each)
 
     def read_key(path: str) -> Any:
         """Not by OpenSSL, which would ask for a missing passphrase on the terminal."""
-        with open(path, "rb") as file:
-            pem = file.read()
-        return load_pem_private_key(pem, (password.encode() or None) if b"ENCRYPTED" in pem else None)
+        pem = read_pem_or_der(path)
+        secret = password if b"ENCRYPTED" in pem else ""
+        return with_password(lambda each: load_pem_private_key(pem, each.encode() or None), secret)
 
     def use_key(_path: str) -> None:
         context.use_privatekey(key)
         context.check_privatekey()  # OpenSSL takes a key of another type than the certificate's without an error
 
-    if is_binary_store(certificate):
-        _use_key_store(context, certificate, password)
-        return
     if settings.chain:  # OpenSSL would ignore it beside a chain in the certificate's own file
         _load(context.use_certificate_file, certificate, "the server's certificate")
         _load(use_chain, settings.chain, "the certificates that lead to the server's CA")
@@ -163,15 +189,13 @@ def _load_identity(context: SSL.Context, settings: TlsSettings) -> None:
     _load(use_key, private_key, f"the private key of {certificate}")
 
 
-def _use_key_store(context: SSL.Context, path: str, password: str) -> None:
-    store = load_store(path, password)
-    if store.private_key is None or not store.chain:
-        raise TlsFilesError(f"{path} has no private key with a certificate, or its password is missing")
+def _use_keys(path: str, keys: list[KeyEntry], context: SSL.Context) -> None:
     try:
-        context.use_certificate(store.chain[0])
-        context.use_privatekey(store.private_key)  # type: ignore[arg-type]
-        context.check_privatekey()
-        for certificate in store.chain[1:]:
+        for key in keys:
+            context.use_certificate(key.chain[0])
+            context.use_privatekey(key.private_key)  # type: ignore[arg-type]
+            context.check_privatekey()
+        for certificate in dict.fromkeys(each for key in keys for each in key.chain[1:]):
             context.add_extra_chain_cert(certificate)
     except (SSL.Error, TypeError) as error:
         raise TlsFilesError(f"{path} cannot be used for TLS: {explained(error)}") from error
@@ -183,53 +207,29 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     store = context.get_cert_store()
     assert store is not None
     if is_binary_store(settings.ca):
-        certificates = dict.fromkeys(load_store(settings.ca, settings.ca_password.read()).certificates)
-        if not certificates:
-            raise TlsFilesError(f"{settings.ca} has no certificate to trust")
+        certificates = load_trusted(settings.ca, settings.ca_password.read())
         for certificate in certificates:
             store.add_cert(crypto.X509.from_cryptography(certificate))
             context.add_client_ca(certificate)
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
-    # As in a Java trust store, an intermediate CA is trusted without its root. cert-manager's ca.crt often is one.
-    store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
-    lists = _load(read_lists, settings.crl, "certificate revocation lists") if settings.crl else []
-    verify = partial(_verify, lists, points if settings.crl_distribution_points else None)
-    context.set_verify(VERIFY_MODES.get(settings.client_auth, SSL.VERIFY_PEER), verify)
-
-
-def _verify(
-    lists: list[RevocationList],
-    points: DistributionPoints | None,
-    connection: Any,
-    shown: crypto.X509,
-    error: int,
-    depth: int,
-    is_valid: int,
-) -> bool:
-    """Called for each certificate of a chain, with OpenSSL's verdict on it."""
-    if is_valid and not lists and points is None:
-        return True
+        certificates = list(pem_certificates(_load(read_pem_or_der, settings.ca, "the CA certificates to trust")))
     try:
-        certificate = shown.to_cryptography()
-        why = "" if is_valid else VERIFY_ERRORS.get(error, f"is not valid (OpenSSL verify error {error})")
-        if is_valid and connection.issuer is not None:
-            why = why_refused(certificate, connection.issuer, lists + (points.lists_for(certificate) if points else []))
-        connection.issuer = certificate
-        if why:
-            subject = subject_rfc2253(certificate).decode()[:SHOWN_SUBJECT_CHARACTERS]
-            connection.refusal = f"the certificate of {subject!r} {why}"
-    except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
-        connection.refusal = "its certificate is malformed"
-    return not connection.refusal
+        lists = read_lists(settings.crl) if settings.crl else []
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise TlsFilesError(f"{settings.crl} cannot be used for TLS: {why}") from error
+    trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None)
+    context.set_app_data(trust)
+    context.set_verify(VERIFY_MODES.get(settings.client_auth, SSL.VERIFY_PEER), trust.verify)
 
 
 def _load(load: Callable[[str], Loaded], path: str, expected: str) -> Loaded:
     """Call `load` with the file, or say what is wrong with it and what was expected in it."""
     try:
-        with open(path, "rb"):
-            return load(path)
+        read_pem_or_der(path)  # OpenSSL has no size limit, and does not say why it cannot open a file
+        return load(path)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
     except (SSL.Error, TypeError, ValueError, UnsupportedAlgorithm) as error:
@@ -242,8 +242,3 @@ def explained(error: BaseException) -> str:
     if isinstance(error, SSL.Error) and error.args and isinstance(error.args[0], list):
         return "; ".join(reason for _, _, reason in error.args[0] if reason)
     return str(error)
-
-
-def subject_rfc2253(certificate: Certificate) -> bytes:
-    """The subject as Java's X500Principal.getName() gives it, which is what x509 ACLs hold (protocol facts 13)."""
-    return rfc2253(subject_of(certificate.tbs_certificate_bytes)).encode()

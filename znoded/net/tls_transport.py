@@ -5,6 +5,7 @@ It logs failed handshakes, can give each frame its own record, and can share its
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from OpenSSL import SSL
@@ -14,7 +15,8 @@ from twisted.python.failure import Failure
 
 from znoded.net.handshake_queue import HandshakeQueue
 from znoded.net.proxy_header import may_be_header
-from znoded.net.rate_limited_log import Complaints
+from znoded.net.rate_limited_log import ClientLog
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls import explained
 
 LENGTH_BYTES = 4
@@ -44,6 +46,10 @@ class TlsTransport(TLSMemoryBIOProtocol):
                 self._begin_handshake()
         elif self._has_received:
             super().dataReceived(data)  # type: ignore[no-untyped-call]
+        elif answer := self.factory.answer_plain(data):
+            transport: Any = self.transport
+            transport.write(answer)
+            transport.loseConnection()
         else:
             self._hello = data
             self.factory.handshakes.run(self._begin_handshake)
@@ -158,16 +164,24 @@ class TlsFactory(TLSMemoryBIOFactory):
     noisy = False
 
     def __init__(
-        self, context: Any, wrapped: Any, reactor: Any, *, framed: bool = False, accepts_plain: bool = False
+        self,
+        context: Any,
+        wrapped: Any,
+        reactor: Reactor,
+        *,
+        framed: bool = False,
+        accepts_plain: bool = False,
+        answer_plain: Callable[[bytes], bytes] = lambda _first_bytes: b"",
     ) -> None:
         """`framed`: the wrapped protocol writes length-prefixed frames, and each is to be a record of its own.
 
         `accepts_plain`: a connection that does not begin with a TLS handshake is served without TLS.
+        `answer_plain`: what it returns for a connection's first bytes, if anything, is all that the connection gets.
         """
         super().__init__(context, False, wrapped, reactor)
         self.protocol = FramedTlsTransport if framed else TlsTransport
-        self.reactor = reactor
-        self.complaints = Complaints(lambda: int(reactor.seconds() * 1000))
+        self.reactor, self.answer_plain = reactor, answer_plain
+        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.handshakes = HandshakeQueue(reactor)
         #: With their timeouts, oldest first.
         self.silent: dict[Undecided, Any] = {}

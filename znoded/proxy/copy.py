@@ -3,48 +3,65 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
+
+from twisted.logger import Logger
 
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError
-from znoded.server.feed import wire
-from znoded.server.feed.backlog import Batch
-from znoded.server.feed.feed import Feed
-from znoded.server.feed.wire import UNKNOWN, Position, ProxyStatus
+from znoded.net.rate_limited_log import printable
+from znoded.proxy.digest import CopyDigest
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.backlog import Batch
+from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.wire import UNKNOWN, Position, ProxyStatus
+from znoded.server.state import ServerState
+from znoded.tree.differences import State, differences
 from znoded.tree.history.segment import LOOSE_TABLES
-from znoded.tree.tables import ReadTable
+from znoded.tree.tables import NODES, ReadTable
 from znoded.tree.tree import Tree
 
 #: The commands that may collect while a snapshot comes in.
 HELD_BYTES_LIMIT = 1 << 30
+#: The digest follows the tree when so many znodes have changed, so that no turn of the reactor has many to checksum.
+FOLLOWED_ZNODES = 2_000
+#: A proxy has no disk: the evidence of a divergence is this many lines in its log.
+DIFFERENCES_LOGGED = 20
+
+log = Logger()
 
 
-class Front(Protocol):
-    """What the back end of a proxy uses of its front end."""
+@dataclass(frozen=True)
+class Front:
+    """What the back end of a proxy uses of its front end, which is made after it."""
 
-    tree: Tree
-    feed: Feed
-    has_storm: bool
+    state: ServerState
+    feed: Callable[[], Feed]
+    has_storm: Callable[[], bool]
+    apply_batch: Callable[[int, list[bytes]], None]
+    load: Callable[[ReadTable], None]
+    leader_reached: Callable[[], None]
+    #: The copy differed from the cluster's state at this log index.
+    diverged: Callable[[int], None]
+    #: Puts the settings of an upstream in force. Raises ConfigError.
+    inherit: Callable[[Mapping[str, Any]], None]
+    #: Of this proxy, and of those below it.
+    statuses: Callable[[], list[ProxyStatus]]
 
-    def apply_batch(self, first_index: int, commands: list[bytes]) -> None: ...
-
-    def load(self, read_table: ReadTable) -> None: ...
-
-    def leader_reached(self) -> None: ...
-
-    def inherit(self, settings: Mapping[str, Any]) -> None:
-        """Put the settings of an upstream in force. Raises ConfigError."""
-
-    def statuses(self) -> list[ProxyStatus]:
-        """Of this proxy, and of those below it."""
+    @property
+    def tree(self) -> Tree:
+        return self.state.tree
 
 
 class _Arriving:
     def __init__(self, cluster: str, checksum: int) -> None:
         self.cluster = cluster
         self.checksum = checksum
-        self.tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
+        self.digest = CopyDigest()
+        self.tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict, self.digest.tables)
         self.later: list[Batch] = []
         self.later_bytes = 0
 
@@ -55,8 +72,11 @@ class Copy:
     def __init__(self, front: Front) -> None:
         self._front = front
         self.cluster = ""
-        #: It was found to differ from the upstream's tree, and needs a snapshot.
+        #: It was found to differ from the cluster's state, and needs a snapshot.
         self.has_diverged = False
+        #: The log index of its latest digest, and that digest; 0 and 0 before the first one of this state.
+        self.latest_digest = (0, 0)
+        self._digest = CopyDigest()
         self._checksum = UNKNOWN
         self._last_command: bytes | None = None
         self._arriving: _Arriving | None = None
@@ -78,11 +98,32 @@ class Copy:
         if (arriving := self._arriving) is None:
             self._last_command = commands[-1]
             self._front.apply_batch(first_index, commands)
+            if len(self._front.tree.dirty.nodes) > FOLLOWED_ZNODES:
+                self._digest.follow(self._front.tree)
             return
         arriving.later.append((first_index, commands))
         arriving.later_bytes += sum(map(len, commands))
         if arriving.later_bytes > HELD_BYTES_LIMIT:
             raise JuteError(f"more than {HELD_BYTES_LIMIT} bytes were written while the snapshot came in")
+
+    def compute_digest(self, index: int) -> None:
+        """The upstream says that the copy is at this log index. The proxies below are there too."""
+        self.latest_digest = index, self._digest.value(self._front.tree)
+        self._front.feed().digest_begun(index)
+
+    def compare_digest(self, index: int, value: int) -> None:
+        """The cluster has this digest. Raises JuteError if the copy has another."""
+        self._front.feed().digest_settled(index, value)
+        own_index, own = self.latest_digest
+        if own_index == index and own != value:
+            self.condemn(index, f"its digest at log index {index} is {own:016x}, and the cluster has {value:016x}")
+
+    def condemn(self, index: int, finding: str) -> None:
+        """Serve nothing more of this copy. Raises JuteError, which closes the link."""
+        self.has_diverged = True
+        log.error("the copy of the tree has diverged: {finding}; a snapshot replaces it", finding=finding)
+        self._front.diverged(index)
+        raise JuteError("its tree differs from the copy of this proxy, which will load a snapshot")
 
     def begin_snapshot(self, cluster: str, checksum: int) -> None:
         self._arriving = _Arriving(cluster, checksum)
@@ -91,9 +132,14 @@ class Copy:
         """Raises JuteError."""
         if self._arriving is None or len(items) % 3:
             raise JuteError("invalid rows of a snapshot")
-        tables = self._arriving.tables
+        tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
         for table, key, value in zip(items[::3], items[1::3], items[2::3], strict=True):
             tables[table][key] = value
+        for table, rows in tables.items():
+            if table in self._arriving.digest.tables:
+                self._arriving.digest.change(table, rows)
+            else:
+                self._arriving.tables[table].update(rows)
 
     def abandon_snapshot(self) -> None:
         """The old state stays."""
@@ -106,17 +152,23 @@ class Copy:
         tables: Any = arriving.tables
         self._history = {table: tables[table] for table in LOOSE_TABLES}
         self.cluster, self._checksum, self._last_command = arriving.cluster, arriving.checksum, None
-        self.has_diverged = False
+        tree = self._front.tree
+        self._digest.follow(tree)
+        diverged = State(tree.zxid, {**self._digest.tables, NODES: tree.nodes}) if self.has_diverged else None
+        self.has_diverged, self.latest_digest, self._digest = False, (0, 0), arriving.digest
         try:
             self._front.load(lambda table: tables.pop(table, {}).items())
         except JuteError as error:  # not just a bad frame: the old state is gone
             raise RuntimeError(f"the snapshot of the upstream is invalid: {error}") from error
-        self._front.feed.backlog.reset(self.position)
+        if diverged:
+            _log_differences(diverged, State(tree.zxid, self._digest.tables))
+        self._front.feed().backlog.reset(self.position)
         for first_index, commands in arriving.later:
             self.committed(first_index, commands)
 
     def store_history(self) -> None:
         """What a member's checkpoint does for the history; to be called regularly, or the changes pile up."""
+        self._digest.follow(self._front.tree)
         taken = self._front.tree.take_history()
         for table, stored in self._history.items():
             for key, value in taken[table].items():
@@ -128,3 +180,14 @@ class Copy:
     def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
         value = self._history[table].get(key)
         return None if value is None else value[part]
+
+
+def _log_differences(diverged: State, loaded: State) -> None:
+    lines = list(islice(differences(diverged, loaded), DIFFERENCES_LOGGED))
+    for line in lines or ["none in the znodes that were not written in between"]:
+        log.error(
+            "differences between the diverged copy (zxid {first:#x}) and the snapshot (zxid {second:#x}): {line}",
+            first=diverged.zxid,
+            second=loaded.zxid,
+            line=printable(line),
+        )

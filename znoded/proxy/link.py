@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol, SupportsBytes
+from typing import NamedTuple, Protocol, SupportsBytes
 
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
+from znoded.access.peer_credentials import peer_tls, proxy_secret
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
-from znoded.server.feed import wire
-from znoded.server.feed.wire import Kind, Welcome
-from znoded.server.replication import peer_tls, proxy_secret
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Connect, connector
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose
@@ -25,9 +26,11 @@ from znoded.zab_raft.peers.pinning import Pinning
 QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
 HANDSHAKE_ENDED = (
     "it closed the connection during the handshake; is this a peer port of znoded 0.3 or later, not a client port, "
-    "and do both ends have [cell.tls] or neither?"
+    "and do both ends have [cluster.tls] or neither?"
 )
-WRONG_SECRET = "the secrets differ: a proxy needs the proxy.secret_file of its upstream, or else its cell.secret_file"
+WRONG_SECRET = (
+    "the secrets differ: a proxy needs the proxy.secret_file of its upstream, or else its cluster.secret_file"
+)
 
 
 class Route(NamedTuple):
@@ -38,7 +41,7 @@ class Route(NamedTuple):
     pinning: Pinning = Pinning({})
 
 
-def route_of(config: Config, reactor: Any) -> Route:
+def route_of(config: Config, reactor: Reactor) -> Route:
     """Over TCP, with the TLS and the secret of the configuration. Raises TlsFilesError."""
     tls = config.cell.tls
     connect = connector(reactor, peer_tls(tls).client if tls else None)
@@ -56,7 +59,7 @@ class LinkEvents(Protocol):
 class Link(PeerConnection):
     """Frames after the WELCOME go to `on_frame`, which may raise JuteError."""
 
-    def __init__(self, reactor: Any, route: Route, address: str, events: LinkEvents) -> None:
+    def __init__(self, reactor: Reactor, route: Route, address: str, events: LinkEvents) -> None:
         super().__init__(reactor)
         self.address = address
         self.welcome: Welcome | None = None
@@ -101,7 +104,7 @@ class Link(PeerConnection):
     def _received(self, payload: bytes) -> None:
         kind, reader = wire.decode(payload)
         if kind == Kind.CLOSE:
-            self.refuse(wire.rest(reader)[: wire.TEXT_CHARACTERS_MOST].decode(errors="replace"))
+            self.refuse(wire.rest(reader)[: wire.MAX_TEXT_CHARACTERS].decode(errors="replace"))
         elif kind == Kind.WELCOME and self.welcome is None:
             self.welcome, self.welcomed_s = wire.decode_welcome(reader), self._reactor.seconds()
             self._events.welcomed(self)

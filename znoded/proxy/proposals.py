@@ -12,14 +12,25 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from znoded.jute.primitives import LONG
-from znoded.server.feed import wire
-from znoded.server.feed.wire import Kind
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind
+from znoded.tree.commands import TIME_BYTES
 
-#: An upstream has about so much that is not applied yet, so that reports and reads do not wait behind more.
+#: An upstream has at most about so much that is not applied yet. On a slow link the window shrinks, so that reads and
+#: reports do not wait long behind proposals.
 WINDOW_BYTES = 8 << 20
-#: Session id, attach and sequence: they stay when a member sets the time, and when the leader decides a reconfig.
-#: Receipts have none, so that one may be taken for another and get lost, as they may anyway.
-_KEY = slice(8, 32)
+MIN_WINDOW_BYTES = 128 << 10
+_SESSION_KEY = slice(TIME_BYTES, 32)
+_NO_SESSION = bytes(24)
+
+
+def _key(command: bytes) -> bytes:
+    """What stays of a command when a member sets its time, and when the leader decides a reconfig.
+
+    That is session id, attach and sequence; and all but the time of a command that has none, such as receipts.
+    """
+    key = command[_SESSION_KEY]
+    return command[TIME_BYTES:] if key == _NO_SESSION else key
 
 
 class _Opening(NamedTuple):
@@ -36,6 +47,7 @@ class Proposals:
         self._waiting: deque[tuple[Kind, bytes]] = deque()
         self._given: dict[bytes, tuple[Kind, bytes]] = {}
         self._given_bytes = 0
+        self._window_bytes = min(2 * MIN_WINDOW_BYTES, WINDOW_BYTES)
         self.size_bytes = 0
         self._openings: dict[int, _Opening] = {}
         self._unasked: list[int] = []
@@ -49,7 +61,16 @@ class Proposals:
     @property
     def has_more(self) -> bool:
         """Whether `take` would give something."""
-        return bool(self._attaches or self._unasked or (self._waiting and self._given_bytes < WINDOW_BYTES))
+        return bool(self._attaches or self._unasked or (self._waiting and self._given_bytes < self._window_bytes))
+
+    def widen_window(self) -> None:
+        """Reads are confirmed promptly: let more be under way, if more waits."""
+        if self._waiting:
+            self._window_bytes = min(self._window_bytes * 3 // 2, WINDOW_BYTES)
+
+    def narrow_window(self) -> None:
+        """Reads are confirmed late."""
+        self._window_bytes = min(max(self._window_bytes // 2, MIN_WINDOW_BYTES), WINDOW_BYTES)
 
     def add(self, kind: Kind, commands: list[bytes]) -> None:
         """An attach goes ahead of writes that wait: its session may be about to expire."""
@@ -57,7 +78,7 @@ class Proposals:
         self.size_bytes += sum(map(len, commands))
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
-        """See `MemberState.open_session`."""
+        """See `OpenSession`."""
         self._request_count += 1
         self._openings[self._request_count] = _Opening(attach, timeout_ms, assigned)
         self._unasked.append(self._request_count)
@@ -65,9 +86,9 @@ class Proposals:
     def take(self) -> Iterator[bytes]:
         """The frames for what the upstream was not given yet, as far as the window allows."""
         taken = []
-        while self._attaches or (self._waiting and self._given_bytes < WINDOW_BYTES):
+        while self._attaches or (self._waiting and self._given_bytes < self._window_bytes):
             proposal = (self._attaches or self._waiting).popleft()
-            key = proposal[1][_KEY]
+            key = _key(proposal[1])
             if key in self._given:  # a lower proxy repeats it: it keeps its place, ahead of its session's later writes
                 self._uncount(self._given[key][1])
             self._given[key] = proposal
@@ -96,7 +117,7 @@ class Proposals:
         """These were applied, wherever they were proposed."""
         given, assigned = self._given, self._assigned
         if given or assigned:
-            for key in map(itemgetter(_KEY), commands):
+            for key in map(_key, commands):
                 if key in given:
                     self._uncount(given.pop(key)[1])
                 elif key in assigned:
@@ -111,11 +132,13 @@ class Proposals:
         self._assigned.clear()
         self._unasked = list(self._openings)
 
-    def drop_all(self) -> None:
-        """The state was replaced, and the connections that waited are closed."""
+    def drop_those_of_sessions(self) -> None:
+        """The state was replaced, and the connections that waited are closed. What no session proposed stays open."""
+        kept = [each for each in (*self._given.values(), *self._waiting) if each[1][_SESSION_KEY] == _NO_SESSION]
         for each in self._attaches, self._waiting, self._given, self._openings, self._unasked, self._assigned:
             each.clear()
-        self._given_bytes = self.size_bytes = 0
+        self._waiting += kept
+        self._given_bytes, self.size_bytes = 0, sum(len(command) for _, command in kept)
 
     def _uncount(self, command: bytes) -> None:
         size_bytes = len(command)

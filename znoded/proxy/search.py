@@ -10,6 +10,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.net.rate_limited_log import printable
+from znoded.net.reactor_types import Reactor
 from znoded.proxy.link import Link, LinkFactory, Route
 
 log = Logger()
@@ -33,13 +34,16 @@ class Search:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         route: Route,
         addresses: Sequence[str],
         on_welcome: Callable[[], None],
         on_lost: Callable[[Link, str], None],
+        *,
+        is_quiet: bool = False,
     ) -> None:
-        """The addresses are tried in the order given."""
+        """The addresses are tried in the order given. Failures are logged unless it `is_quiet`."""
+        self._is_quiet = is_quiet
         self._reactor = reactor
         self._route = route
         self._turns = list(addresses)
@@ -77,6 +81,14 @@ class Search:
                 dialling.addBoth(self._dialled, link)
                 return
 
+    def look_at(self, addresses: Sequence[str]) -> None:
+        """Search at these from now on. New ones are tried after the others, in the order given."""
+        for gone in set(self._turns).difference(addresses):
+            self._turns.remove(gone)
+            for known in self._retry, self._logged, self.failures, self.clusters:
+                known.pop(gone, None)
+        self._turns += [address for address in addresses if address not in self._turns]
+
     def take(self, link: Link) -> None:
         """This one is used from now on, and the search ends."""
         del self._links[link.address]
@@ -102,7 +114,7 @@ class Search:
             return
         self.failures[address] = why = printable(why)
         said, said_s = self._logged.get(address, ("", 0.0))
-        if why != said or now_s - said_s > LOG_AGAIN_S:
+        if not self._is_quiet and (why != said or now_s - said_s > LOG_AGAIN_S):
             self._logged[address] = why, now_s
             log.warn("cannot follow upstream {address}: {why}", address=address, why=why)
 

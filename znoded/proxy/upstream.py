@@ -7,24 +7,27 @@ new one continues the stream where it stopped and gets all open proposals and re
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
+from znoded.net.call_soon import call_soon_of
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.addresses import Addresses
 from znoded.proxy.copy import Copy, Front
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.proxy.link import Link, Route
 from znoded.proxy.proposals import Proposals
 from znoded.proxy.reads import Reads, Then
+from znoded.proxy.report_link import ReportLink, either
 from znoded.proxy.search import SPARE_S, Search
-from znoded.server.feed import wire
-from znoded.server.feed.wire import Kind, Welcome
 from znoded.zab_raft.replica.waiters import Waiters
-from znoded.zab_raft.storage.log_thread import call_soon_of
 
 log = Logger()
 
@@ -51,15 +54,13 @@ class Upstream:
     def __init__(
         self,
         config: Config,
-        reactor: Any,
+        reactor: Reactor,
         front: Front,
         on_fatal: Callable[[BaseException], None],
         route: Route,
         shuffle: Callable[[list[str]], None] = random.shuffle,
     ) -> None:
-        #: Replaced when settings are inherited.
-        self.config = config
-        self.addresses: Sequence[str] = list(dict.fromkeys(config.proxy.upstream))
+        self.addresses = Addresses(config.proxy.upstream)
         self.writable = False
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
@@ -67,13 +68,13 @@ class Upstream:
         self._call_soon = call_soon_of(reactor)
         self._front = front
         self._on_fatal = on_fatal
-        order = list(self.addresses)
-        shuffle(order)  # so that proxies spread over the members
-        self._search = Search(reactor, route, order, self._choose, self._lost)
+        self._shuffle = shuffle
+        self._search = Search(reactor, route, self._shuffled_addresses(), self._choose, self._lost)
         self._copy = Copy(front)
         self.read_stored = self._copy.read_stored
         self._proposals = Proposals()
         self._reads = Reads(reactor.seconds())
+        self._reports = ReportLink(reactor, route, front.leader_reached)
         self._waiters = Waiters(reactor)
         self._link: Link | None = None
         self._is_started = False  # the link has caught up, and takes frames
@@ -82,13 +83,18 @@ class Upstream:
         self._is_closed = False
         self._out: list[bytes] = []
         self._flush_is_due = False
-        self._timer: Any = None
+        self._timer: IDelayedCall | None = None
         self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
         self._committed_s = 0.0  # when commands last arrived
         self._settled_s = 0.0  # until then a new upstream is given time
         self._vain_changes = 0  # upstreams given up since one last served well
 
     # ---- what it is
+
+    @property
+    def config(self) -> Config:
+        """With the inherited settings."""
+        return self._front.state.config
 
     @property
     def cluster_id(self) -> str:
@@ -105,12 +111,16 @@ class Upstream:
 
     @property
     def reaches_leader(self) -> bool:
-        return not self._is_late
+        return not self._is_late or (self._reports.confirms and not self._is_too_old)
 
     @property
     def leader_silent_ms(self) -> int:
         """The age of the copy: all that was committed before then is applied."""
         return int((self._reactor.seconds() - self._reads.fresh_s) * 1000)
+
+    @property
+    def _is_too_old(self) -> bool:
+        return self.leader_silent_ms > self.config.proxy.max_lag_ms
 
     @property
     def lag_ms(self) -> int:
@@ -120,7 +130,14 @@ class Upstream:
         return max(int(self._reads.took_s * 1000), self.leader_silent_ms - 2 * int(self._probe_s * 1000))
 
     @property
+    def latest_digest(self) -> tuple[int, int]:
+        """The log index and the value."""
+        return self._copy.latest_digest
+
+    @property
     def stall(self) -> str:
+        if self._copy.has_diverged:
+            return "the copy of this proxy differs from the cluster's state, and waits for a snapshot"
         if self._copy.awaits_snapshot:
             return f"this proxy is loading a snapshot from {self.address}"
         if not self._is_late and self._reads.took_s * 1000 > self.config.proxy.max_lag_ms:
@@ -133,7 +150,7 @@ class Upstream:
         if self.stall or not self._is_late:
             return self.stall
         failures = self._search.failures
-        reasons = (f"{address}: {failures.get(address, 'it confirms no read')}" for address in self.addresses)
+        reasons = (f"{address}: {failures.get(address, 'it confirms no read')}" for address in self.addresses.all)
         return f"no upstream with a leader is reachable ({'; '.join(reasons)})"
 
     @property
@@ -172,6 +189,7 @@ class Upstream:
         self._timer = None
         self._flush()
         self._search.stop()
+        self._reports.close()
         if link := self._leave():
             link.close_when_sent()
         self._reads.fail_all()
@@ -179,41 +197,50 @@ class Upstream:
     # ---- what is asked of it
 
     def propose(self, commands: list[bytes]) -> bool:
+        return self.writable and self._propose(Kind.PROPOSE, commands)
+
+    def propose_accepted(self, commands: list[bytes]) -> bool:
         return self._propose(Kind.PROPOSE, commands)
 
     def propose_attach(self, command: bytes) -> bool:
-        """Taken while the upstream's disk is full too: it is for the upstream to say whether that has room."""
-        if not self._is_closed:
-            self._proposals.add(Kind.ATTACH, [command])
-            self._wake()
-        return not self._is_closed
+        """On a full disk a standalone server may have room for it. A member of a cluster sends the client elsewhere."""
+        return (self.writable or not self._front.tree.roster) and self._propose(Kind.ATTACH, [command])
 
     def propose_change(self, command: bytes) -> bool:
-        return self._propose(Kind.CHANGE, [command])
+        return self.writable and self._propose(Kind.CHANGE, [command])
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
         """Only a leader can."""
         return False
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """See `MemberState.open_session`."""
+        """See `OpenSession`."""
         if self.writable:
             self._proposals.open_session(attach, timeout_ms, assigned)
             self._wake()
         return self.writable
 
     def _propose(self, kind: Kind, commands: list[bytes]) -> bool:
-        if self.writable:
+        if not self._is_closed:
             self._proposals.add(kind, commands)
             self._wake()
-        return self.writable
+        return not self._is_closed
 
     def confirm_reads(self, then: Then) -> None:
         self._reads.collected.append(then)
         self._wake()
 
+    def confirm_reports(self, then: Then) -> None:
+        """`then(True)` comes when the leader has all reports sent so far. A copy that is too old keeps no clients."""
+        if self._reports.is_open and not self._is_too_old:
+            then = either(then)
+            self._reports.confirm(then)
+        self.confirm_reads(then)
+
     def tell_leader(self, payload: bytes) -> None:
-        self._send(wire.encode(Kind.TELL, payload))
+        frame = wire.encode(Kind.TELL, payload)
+        self._send(frame)
+        self._reports.tell(frame)
 
     def tell_members(self, payload: bytes) -> None:
         self._send(wire.encode(Kind.USAGE, payload))
@@ -233,7 +260,7 @@ class Upstream:
     def _flush(self) -> None:
         """All of a turn in one send. Reports come before the read: who is answered counts on a full timeout.
 
-        While the upstream is late the front end makes no reports, so only probes are sent then.
+        While the upstream is late only probes are sent: other reads have to wait until reports are repeated.
         """
         self._flush_is_due = False
         link = self._link
@@ -262,7 +289,7 @@ class Upstream:
         tick_s = self._probe_s / 2
         self._timer = self._reactor.callLater(tick_s, self._tick)
         was_busy = now_s - self._ticked_s > 2 * self._probe_s  # answers may wait unread
-        was_busy |= self._front.has_storm and now_s - self._committed_s < self._election_s  # or behind these commands
+        was_busy |= self._front.has_storm() and now_s - self._committed_s < self._election_s  # or behind these commands
         self._ticked_s = now_s
         if now_s - reads.asked_s >= self._probe_s * 0.9:
             self._probe()
@@ -272,6 +299,8 @@ class Upstream:
             log.warn("upstream {address} has confirmed no read for {ms} ms", address=self.address, ms=self.lag_ms)
         if self._is_late and now_s - self._late_since_s > FAIL_READS_ELECTIONS * self._election_s:
             reads.fail_all()
+        self._avoid_delays(0.0 if since_s is None else now_s - since_s)
+        self._follow_membership()
         if self._wants_another:
             self._search.dial_next()
             self._choose()
@@ -284,6 +313,29 @@ class Upstream:
             self._send(wire.encode_statuses(self._front.statuses()))
             self._copy.store_history()
 
+    def _follow_membership(self) -> None:
+        """A worker has only its parent."""
+        if not self._front.state.is_worker and self.addresses.learn(self._front.tree.roster):
+            self._search.look_at(self._shuffled_addresses())
+            if warning := self.addresses.warning:
+                log.warn("this proxy may lose its cluster: {warning}", warning=warning)
+
+    def _shuffled_addresses(self) -> list[str]:
+        """So that proxies spread over the members."""
+        order = self.addresses.all
+        self._shuffle(order)
+        return order
+
+    def _avoid_delays(self, unanswered_s: float) -> None:
+        """Keep reports and reads from waiting behind large frames."""
+        delay_s = max(self._reads.took_s, unanswered_s)
+        is_delayed = delay_s > 1.5 * self._probe_s
+        if is_delayed:
+            self._proposals.narrow_window()
+        elif delay_s < self._probe_s:
+            self._proposals.widen_window()
+        self._reports.tick(self._link, is_delayed and self._was_current, self._election_s)
+
     def _become_late(self) -> None:
         if not self._is_late:
             self._is_late, self._late_since_s = True, self._reactor.seconds()
@@ -293,7 +345,7 @@ class Upstream:
         if self._link is None:
             return True
         # In a reconnect storm every upstream is slow, and a change would interrupt the reports of resumed sessions.
-        is_slow = self._reads.took_s > self._election_s and not self._front.has_storm
+        is_slow = self._reads.took_s > self._election_s and not self._front.has_storm()
         is_poor = self._is_late or is_slow or not (self.writable or self._is_closed)
         return is_poor and self._reactor.seconds() > self._settled_s
 
@@ -308,10 +360,11 @@ class Upstream:
         if not self._wants_another:
             return
         now_s, index = self._reactor.seconds(), self._copy.position.log_index
+        is_alone = len(self.addresses.all) == 1
         for link in self._search.candidates:
             assert link.welcome is not None
             is_seamless = link.welcome.cluster == self._copy.cluster and link.welcome.oldest_index <= index
-            is_last_resort = not self._copy.cluster or len(self.addresses) == 1 or now_s - link.welcomed_s > SPARE_S / 2
+            is_last_resort = not self._copy.cluster or is_alone or now_s - link.welcomed_s > SPARE_S / 2
             if why := self._why_not_cluster(link.welcome):
                 self._search.reject(link, why)
             elif (is_seamless or is_last_resort) if self._is_late else (is_seamless and link.welcome.writable):
@@ -320,13 +373,13 @@ class Upstream:
 
     def _why_not_cluster(self, welcome: Welcome) -> str:
         """Going back and forth between two clusters would hand out each lock twice. A majority cannot be in both."""
-        own = self._copy.cluster
-        count = list(self._search.clusters.values()).count(welcome.cluster)
-        if own in ("", welcome.cluster) or 2 * count > len(self.addresses):
+        own, configured = self._copy.cluster, self.addresses.configured
+        count = sum(self._search.clusters.get(address) == welcome.cluster for address in configured)
+        if own in ("", welcome.cluster) or 2 * count > len(configured):
             return ""
         return (
             f"it belongs to cluster {welcome.cluster}, and this proxy follows cluster {own} until a majority of "
-            "proxy.upstream belongs to another"
+            "proxy.upstream belongs to another, or it is restarted"
         )
 
     def _subscribe(self, link: Link, welcome: Welcome) -> None:
@@ -336,6 +389,8 @@ class Upstream:
             self._search.reject(link, " ".join(str(error).split()))
             return
         self._search.take(link)
+        if welcome.members:
+            self.addresses.met_member()
         if old := self._leave():
             old.close()
             self._vain_changes += 1
@@ -387,7 +442,11 @@ class Upstream:
         elif kind == Kind.ASSIGNED:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:
-            self._front.feed.usage_from_above(0, wire.rest(reader))
+            self._front.feed().usage_from_above(0, wire.rest(reader))
+        elif kind == Kind.DIGEST_REQUEST:
+            self._copy.compute_digest(reader.long())
+        elif kind == Kind.DIGEST:
+            self._copy.compare_digest(*reader.unpack(wire.DIGEST))
         elif kind == Kind.RETELL:
             self._ask_again()
         elif kind == Kind.SNAPSHOT and link.welcome is not None and not self._is_started:
@@ -396,7 +455,7 @@ class Upstream:
             link.send(wire.encode(Kind.TAKEN))
             self._copy.add_rows(wire.decode_list(reader))
         elif kind == Kind.STARTED:
-            self._started()
+            self._started(link)
         else:
             raise JuteError(f"an unexpected frame of kind {kind}")
 
@@ -411,13 +470,15 @@ class Upstream:
         if self._is_closed:
             self._waiters.poke()
 
-    def _started(self) -> None:
+    def _started(self, link: Link) -> None:
         if self._copy.awaits_snapshot:
-            self._proposals.drop_all()
+            self._proposals.drop_those_of_sessions()
             self._copy.load_snapshot()
             self.snapshots += 1
+        self._follow_membership()
         self.changes += self._was_current
         self._is_started = True
+        self._reports.stream_started(link)
         self._proposals.give_again()
         self._probe()
         self._send(wire.encode_statuses(self._front.statuses()))
@@ -430,8 +491,7 @@ class Upstream:
 
     def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
         if summary != wire.summary(self._front.tree):
-            self._copy.has_diverged = True
-            raise JuteError("its tree differs from the copy of this proxy, which will load a snapshot")
+            self._copy.condemn(self._copy.position.log_index, "its zxid or counts differ from those of its upstream")
         waiting = self._reads.confirmed(number, self._reactor.seconds())
         if waiting is None:
             return

@@ -1,10 +1,16 @@
-"""Recipes for Kazoo users: locks and elections whose holders get a fencing token. See docs/fencing.md.
+"""Recipes for Kazoo users: locks and elections with fencing tokens, and cached configuration. See docs/python.md.
 
 They work with any ZooKeeper server, and import nothing of znoded's.
 """
 
+try:
+    import kazoo  # noqa: F401
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError("znoded.recipes needs kazoo: pip install 'znoded[recipes]'", name="kazoo") from error
+
+from znoded.recipes.cached_config import CachedConfig
 from znoded.recipes.election import FencedElection, Leader
-from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, LeaseLost, SessionTimeoutUnknown
+from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ConfigUnavailable, LeaseLost, SessionTimeoutUnknown
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
@@ -13,6 +19,8 @@ from znoded.recipes.tenure import Standing
 __all__ = [
     "AcquireCancelled",
     "AcquireTimeout",
+    "CachedConfig",
+    "ConfigUnavailable",
     "FencedElection",
     "FencedLock",
     "FencedReadLock",

@@ -17,6 +17,7 @@ from kazoo.exceptions import (
 from kazoo.protocol.states import KeeperState
 
 from znoded.recipes.clock import Clock, Event
+from znoded.recipes.connection import Connection
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
 from znoded.recipes.lease import CONFIRMATIONS, Lease, OnStanding
 from znoded.recipes.names import Contender, own, predecessor, prefixes
@@ -29,21 +30,20 @@ from znoded.recipes.watching import watching
 TIDY_PATIENCE_S = 1.0
 #: Kazoo tells no listener that a client is closed that was not connected: one has to look.
 CLOSED_POLL_S = 1.0
-#: How many znodes one contender has in the queue: see `names`.
-CONTENDER_ZNODES = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What is to be acquired, and how. `is_shared`: together with others that share it."""
+    """What is to be acquired, and how. `is_shared`: together with others that share it. See `FencedLock`."""
 
-    client: Any
     path: str
     identifier: bytes
     is_shared: bool
     grace_s: float
     on_standing: OnStanding | None
     clock: Clock
+    curator_read_write: bool
+    handover_s: float
 
 
 class _PlaceLost(Exception):
@@ -53,14 +53,15 @@ class _PlaceLost(Exception):
 class Attempt:
     """One contender. `run` is called once; `cancel` may be called by any thread."""
 
-    def __init__(self, wanted: Wanted, timeout_s: float | None, waits: bool = True) -> None:
+    def __init__(self, connection: Connection, wanted: Wanted, timeout_s: float | None, waits: bool) -> None:
         self._wanted = wanted
-        self._client = wanted.client
-        self._watching = watching(wanted.client)
+        self._cluster = connection
+        self._client = connection.client
+        self._watching = watching(self._client)
         self._timeout_s = timeout_s
         self._ends_s = None if timeout_s is None else wanted.clock.now_s() + timeout_s
         self._waits = waits
-        self._wake: Event = wanted.client.handler.event_object()
+        self._wake: Event = self._client.handler.event_object()
         self._is_cancelled = False
         self._own_id = ""
         self._create: Any = None
@@ -68,6 +69,7 @@ class Attempt:
         self._nodes: list[str] = []
         self._awaited = ""
         self._is_awaited_gone = False
+        self._owes_handover = False
 
     def _happened(self, event: Any) -> None:
         """On one of Kazoo's threads: an event of a znode that an attempt waits for, or of the connection."""
@@ -85,6 +87,7 @@ class Attempt:
         self._client.add_listener(self._connection_changed)
         lease: Lease | None = None
         try:
+            self._cluster.wait(lambda: self._wait(0.0))
             with self._watching.listening(self._happened):
                 lease = self._contend()
             return lease
@@ -118,17 +121,21 @@ class Attempt:
             if mine != place:
                 raise _PlaceLost
             ahead = predecessor(children, self._own_id, mine[0])
-            if ahead is None:
+            if ahead is None and not self._owes_handover:
                 break
-            if not self._waits:
+            if ahead is None:
+                self._await_handover()
+            elif self._waits:
+                self._owes_handover = wanted.handover_s > 0
+                self._await_end_of(ahead)
+            else:
                 return None
-            self._await_end_of(ahead)
         self._ask(self._client.sync_async(self._nodes[0]))
         stat = self._ask(self._client.exists_async(self._nodes[0]))
         if stat is None or stat.ephemeralOwner != self._session:
             raise _PlaceLost
         return Lease(
-            self._client,
+            self._cluster,
             wanted.path,
             self._nodes,
             self._own_id,
@@ -150,7 +157,7 @@ class Attempt:
             if session != self._session:
                 raise _PlaceLost
             found = self._found(path)
-            if len(found) == CONTENDER_ZNODES:
+            if len(found) == len(self._prefixes()):
                 return found
             if found:
                 raise _PlaceLost
@@ -179,9 +186,12 @@ class Attempt:
         nodes, self._nodes = self._nodes, []
         return remove_in_background(self._client, self._wanted.path, self._own_id, nodes, self._create)
 
+    def _prefixes(self) -> tuple[str, ...]:
+        return prefixes(self._own_id, self._wanted.is_shared, self._wanted.curator_read_write)
+
     def _create_async(self) -> Any:
         transaction = self._client.transaction()
-        for prefix in prefixes(self._own_id, self._wanted.is_shared):
+        for prefix in self._prefixes():
             transaction.create(f"{self._wanted.path}/{prefix}", self._wanted.identifier, ephemeral=True, sequence=True)
         return transaction.commit_async()
 
@@ -196,6 +206,14 @@ class Attempt:
             return
         while not self._is_awaited_gone:
             self._wait()
+
+    def _await_handover(self) -> None:
+        """The last holder's znodes may have been deleted under it, which it learns no sooner than this attempt."""
+        clock = self._wanted.clock
+        ends_s = clock.now_s() + self._wanted.handover_s
+        while (left_s := ends_s - clock.now_s()) > 0:
+            self._wait(left_s)
+        self._owes_handover = False
 
     def _await_connection(self) -> None:
         while not self._client.connected:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 from kazoo.exceptions import NoNodeError
 
 from znoded.recipes.clock import Clock
+from znoded.recipes.connection import connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import GRACE_S, FencedLock
@@ -29,7 +30,7 @@ class Leader(NamedTuple):
 class FencedElection:
     """One leader at a time among those that run an election at `path`, Kazoo's Election there included.
 
-    The arguments are those of FencedLock.
+    The arguments mean what they do for FencedLock.
     """
 
     def __init__(
@@ -91,15 +92,16 @@ class FencedElection:
 
     def leader(self) -> Leader | None:
         """Who leads, None if nobody does; asked by anybody, who need not campaign. Raises KazooException."""
-        while True:
-            try:
-                leading = holder(self._client.get_children(self.path))
-            except NoNodeError:
-                return None
-            if leading is None:
-                return None
-            try:
-                data, stat = self._client.get(f"{self.path}/{leading.name}")
-            except NoNodeError:
-                continue  # it went meanwhile
-            return Leader(data.decode(errors="replace"), stat.czxid)
+        with connected(self._client) as client:
+            while True:
+                try:
+                    leading = holder(client.get_children(self.path))
+                except NoNodeError:
+                    return None
+                if leading is None:
+                    return None
+                try:
+                    data, stat = client.get(f"{self.path}/{leading.name}")
+                except NoNodeError:
+                    continue  # it went meanwhile
+                return Leader(data.decode(errors="replace"), stat.czxid)

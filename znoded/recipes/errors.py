@@ -17,3 +17,7 @@ class LeaseLost(Exception):
 
 class SessionTimeoutUnknown(Exception):
     """The server does not tell how long the session lasts, so that nobody can say how long a lock is held."""
+
+
+class ConfigUnavailable(Exception):
+    """A CachedConfig has no value, or cannot read a new one."""

@@ -8,7 +8,11 @@ import threading
 from collections.abc import Callable
 from typing import Any, Self
 
+from kazoo.exceptions import NoNodeError
+from kazoo.protocol.states import EventType
+
 from znoded.recipes.clock import Clock, Event
+from znoded.recipes.connection import Connection
 from znoded.recipes.errors import LeaseLost, SessionTimeoutUnknown
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.removal import remove_in_background
@@ -32,7 +36,7 @@ class Lease:
 
     def __init__(
         self,
-        client: Any,
+        connection: Connection,
         path: str,
         nodes: list[str],
         own_id: str,
@@ -46,12 +50,12 @@ class Lease:
         self.path = path
         self.node = nodes[0]
         self.token = token
-        self._client = client
+        self._cluster = connection
+        self._client = client = connection.client
         self._nodes = nodes
         self._own_id = own_id
         self._session = session
         self._tenure = tenure
-        self._confirm_every_s = confirm_every_s
         self._on_standing = on_standing
         self._clock = clock
         self._told = Standing.SAFE
@@ -69,6 +73,7 @@ class Lease:
             tenure.contact_lost(clock.now_s())
         elif present != session:
             tenure.end()
+        self._watch(nodes)
         client.handler.spawn(self._keep)
 
     # ---- for the application
@@ -86,6 +91,12 @@ class Lease:
             now_s = self._clock.now_s()
             is_safe = self._tenure.standing(now_s) is Standing.SAFE
             return self._tenure.ends_s - now_s if is_safe else 0.0
+
+    @property
+    def session_timeout_s(self) -> float:
+        """The session timeout that the server granted, which may differ from the one that was asked for."""
+        with self._guard:
+            return self._tenure.session_timeout_s
 
     def guarded(self) -> GuardedTransaction:
         """A transaction whose first operation checks that the lock is held. Raises LeaseLost if it surely is not."""
@@ -107,6 +118,7 @@ class Lease:
         self._wake.set()
         gone = remove_in_background(self._client, self.path, self._own_id, self._nodes)
         self._clock.wait(gone, RELEASE_PATIENCE_S if self._client.connected else 0.0)
+        self._cluster.close()
 
     def __enter__(self) -> Self:
         return self
@@ -128,8 +140,26 @@ class Lease:
                 self._tenure.contact_lost(self._clock.now_s())
         else:
             self._learn_timeout()
+            self._watch(self._nodes)  # Kazoo drops its watches with the connection
         self._confirm_s = self._clock.now_s()
         self._wake.set()
+
+    def _watch(self, nodes: list[str]) -> None:
+        """Each znode keeps out another kind of contender, so the lease ends with the first that is deleted."""
+        for node in nodes:
+            self._client.get_async(node, watch=self._node_changed).rawlink(self._node_read)
+
+    def _node_read(self, answer: Any) -> None:
+        if isinstance(answer.exception, NoNodeError):
+            self._end()
+            self._wake.set()
+
+    def _node_changed(self, event: Any) -> None:
+        if event.type == EventType.DELETED:
+            self._end()
+            self._wake.set()
+        elif event.type == EventType.CHANGED:
+            self._watch([event.path])
 
     def _learn_timeout(self) -> None:
         """Each connection is granted a timeout of its own: nothing is confirmed before it is known."""
@@ -158,6 +188,7 @@ class Lease:
             if not self._is_released:
                 # Lost while the session may go on, as when the grace was over: its place must not block the others.
                 remove_in_background(self._client, self.path, self._own_id)
+                self._cluster.close()
             self._is_over.set()
 
     def _tell(self) -> Standing:
@@ -179,11 +210,12 @@ class Lease:
     def _confirm_in_s(self) -> float:
         """Ask for the lock's znode if it is time to: how long that is for the next time, if nothing happens before."""
         is_waiting = self._asked is not None and not self._asked.ready()
-        if is_waiting or not self._granted.successful() or not self._client.connected:
+        granted = self._granted
+        if is_waiting or not granted.successful() or not self._client.connected:
             return math.inf
         now_s = self._clock.now_s()
         if now_s >= self._confirm_s:
-            self._confirm_s = now_s + self._confirm_every_s
+            self._confirm_s = now_s + granted.value / CONFIRMATIONS
             synced = self._client.sync_async(self.node)
             self._asked = self._client.exists_async(self.node)
             self._asked.rawlink(lambda answer: self._confirmed(synced, answer, now_s))

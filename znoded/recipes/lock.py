@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import threading
+from contextvars import ContextVar
 from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
 from znoded.recipes.attempt import Attempt, Wanted
 from znoded.recipes.clock import Clock, SystemClock
+from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.names import queue
@@ -16,14 +18,21 @@ from znoded.recipes.names import queue
 GRACE_S = 45.0
 TRY_PATIENCE_S = 10.0
 
+#: The leases of the `with` blocks that this thread, greenlet or task is in.
+_entered: ContextVar[tuple[Lease, ...]] = ContextVar("entered", default=())
+
 
 class FencedLock:
     """An exclusive, fair lock at `path`; it excludes Kazoo's locks and Curator's InterProcessMutex there as well.
 
-    `client` is a started KazooClient. `identifier` is what `contenders` and Kazoo's locks show of this one.
+    `client` is a started KazooClient, or "HOST:PORT,...": then each acquire has a session of its own, which ends with
+    its lease. `identifier` is what `contenders` and Kazoo's locks show of this one.
     `grace_s` is how long a holder without contact hopes before its lease is lost; the session timeout bounds it, since
     behind that the lock may be another's. `on_standing(lease, standing)` is told of jeopardy, safe again, and lost.
+    `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode. An acquire
+    that had to wait waits `handover_s` longer, so that a holder whose znodes were deleted by hand can stop.
 
+    `with lock as lease` acquires without a timeout, and releases at the end of the block.
     One object may be acquired by many threads; each acquire queues for itself, so the lock is not reentrant.
     """
 
@@ -38,24 +47,52 @@ class FencedLock:
         grace_s: float = GRACE_S,
         on_standing: OnStanding | None = None,
         clock: Clock | None = None,
+        curator_read_write: bool = False,
+        handover_s: float = 0.0,
     ) -> None:
+        check_client(client)
         self.path = path
         self._client = client
         self._wanted = Wanted(
-            client, path, identifier.encode(), self._is_shared, grace_s, on_standing, clock or SystemClock()
+            path,
+            identifier.encode(),
+            self._is_shared,
+            grace_s,
+            on_standing,
+            clock or SystemClock(),
+            curator_read_write,
+            handover_s,
         )
         self._attempts: set[Attempt] = set()
         self._guard = threading.Lock()
         self._is_closed = False
+        self._in_blocks: list[Lease] = []
+
+    def __enter__(self) -> Lease:
+        lease = self.acquire()
+        with self._guard:
+            self._in_blocks.append(lease)
+        _entered.set((*_entered.get(), lease))
+        return lease
+
+    def __exit__(self, *_: object) -> None:
+        entered = _entered.get()
+        with self._guard:
+            # Some frameworks end a block in another thread than the one that began it.
+            lease = next((each for each in reversed(entered) if each in self._in_blocks), self._in_blocks[0])
+            self._in_blocks.remove(lease)
+        _entered.set(tuple(each for each in entered if each is not lease))
+        lease.release()
 
     def acquire(self, timeout_s: float | None = None) -> Lease:
         """Wait for the lock: its lease, which has the token and is to be released.
 
         Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, SessionTimeoutUnknown if the server
         does not tell its limits, and KazooException if the client is closed or its rights do not suffice; in each case
-        nothing stays in the queue. Lost connections and sessions are waited out.
+        nothing stays in the queue. Lost connections and sessions are waited out. With "HOST:PORT", it raises
+        ConnectionError if there is no first connection within 15 s.
         """
-        lease = self._run(Attempt(self._wanted, timeout_s))
+        lease = self._run(timeout_s, waits=True)
         assert lease is not None, "an attempt that waits has the lock or raises"
         return lease
 
@@ -64,7 +101,7 @@ class FencedLock:
 
         Raises AcquireTimeout if that is not known after `timeout_s`, and otherwise as `acquire`.
         """
-        return self._run(Attempt(self._wanted, timeout_s, waits=False))
+        return self._run(timeout_s, waits=False)
 
     def cancel(self) -> None:
         """End every `acquire` that waits, with AcquireCancelled; one that has yet to begin is not among them."""
@@ -81,30 +118,38 @@ class FencedLock:
 
     def contenders(self) -> list[str]:
         """The identifiers of all that hold the lock or wait for it, in order. Raises KazooException."""
-        try:
-            names = [each.name for each in queue(self._client.get_children(self.path))]
-        except NoNodeError:
-            return []
-        found = [self._identifier_of(f"{self.path}/{name}") for name in names]
+        with connected(self._client) as client:
+            try:
+                names = [each.name for each in queue(client.get_children(self.path))]
+            except NoNodeError:
+                return []
+            found = [_identifier_of(client, f"{self.path}/{name}") for name in names]
         return [identifier for identifier in found if identifier is not None]
 
-    def _identifier_of(self, node: str) -> str | None:
-        try:
-            data, _ = self._client.get(node)
-        except NoNodeError:
-            return None
-        return str(data.decode(errors="replace"))
-
-    def _run(self, attempt: Attempt) -> Lease | None:
+    def _run(self, timeout_s: float | None, waits: bool) -> Lease | None:
         with self._guard:
             if self._is_closed:
                 raise AcquireCancelled(f"waiting for {self.path} was cancelled")
+            connection = Connection(self._client)
+            attempt = Attempt(connection, self._wanted, timeout_s, waits)
             self._attempts.add(attempt)
+        lease = None
         try:
-            return attempt.run()
+            lease = attempt.run()
+            return lease
         finally:
             with self._guard:
                 self._attempts.discard(attempt)
+            if lease is None:
+                connection.close()
+
+
+def _identifier_of(client: Any, node: str) -> str | None:
+    try:
+        data, _ = client.get(node)
+    except NoNodeError:
+        return None
+    return str(data.decode(errors="replace"))
 
 
 class FencedWriteLock(FencedLock):

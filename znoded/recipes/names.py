@@ -7,6 +7,10 @@ A contender of ours makes two znodes in one transaction, with neighbouring seque
 
 Kazoo takes no notice of the second, whose number does not follow `__lock__`. Curator sorts the first by its whole name,
 behind every number, since it begins with a letter. So for each of them there is one znode, in the right place.
+
+Curator's InterProcessReadWriteLock needs a third one, which is made on request and which the other two ignore likewise:
+
+    fenced-ID__lock__lock-__WRIT__0000000009      (`__READ__` when it is shared)
 """
 
 from __future__ import annotations
@@ -19,6 +23,7 @@ from typing import NamedTuple
 EXCLUSIVE, SHARED = "__lock__", "__rlock__"
 #: What Curator looks for.
 FOR_CURATOR = "lock-"
+CURATOR_WRITE, CURATOR_READ = "__WRIT__", "__READ__"
 #: In front of the name of what a lock-delay keeps of a holder whose session expired.
 KEPT = "kept-"
 
@@ -36,20 +41,22 @@ class Contender(NamedTuple):
 
     @property
     def is_second(self) -> bool:
-        """Whether it is the znode that one of ours has for Curator."""
+        """Whether it is a znode that one of ours has for Curator."""
         return f"__{FOR_CURATOR}" in self.name
 
 
-def prefixes(own_id: str, is_shared: bool) -> tuple[str, str]:
-    """The names of the two znodes of a contender, without the numbers that the server gives them."""
+def prefixes(own_id: str, is_shared: bool, curator_read_write: bool = False) -> tuple[str, ...]:
+    """The names of the znodes of a contender, without the numbers that the server gives them."""
     first = f"fenced-{own_id}{SHARED if is_shared else EXCLUSIVE}"
-    return first, first + FOR_CURATOR
+    second = first + FOR_CURATOR
+    third = second + (CURATOR_READ if is_shared else CURATOR_WRITE)
+    return (first, second, third) if curator_read_write else (first, second)
 
 
 def parse(name: str) -> Contender | None:
     """The contender with this name; None if it is none, having no sequence number."""
     sequence = _SEQUENCE.search(name)
-    return Contender(int(sequence[0]), name, SHARED in name) if sequence else None
+    return Contender(int(sequence[0]), name, SHARED in name or CURATOR_READ in name) if sequence else None
 
 
 def queue(children: Iterable[str]) -> list[Contender]:

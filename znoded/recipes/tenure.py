@@ -38,6 +38,11 @@ class Tenure:
         self._has_ended = False
 
     @property
+    def session_timeout_s(self) -> float:
+        """The timeout under which the last answered request was sent."""
+        return self._session_timeout_s
+
+    @property
     def ends_s(self) -> float:
         """When it is lost unless contact is made before."""
         jeopardy_s = self._silent_s if self._contact_lost_s is None else min(self._silent_s, self._contact_lost_s)

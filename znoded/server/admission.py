@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class _Occupancy:
+class Occupancy:
     """The connections that limits count, and the most that there may be; 0 is no limit."""
 
     most: int
@@ -30,9 +30,10 @@ class Admission:
     soon as they have taken what was sent.
     """
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: Limits, occupancy: Occupancy | None = None) -> None:
+        """The cells of a proxy share one `occupancy`."""
         self._limits = limits
-        self._occupancy = _Occupancy(limits.connections)
+        self._occupancy = occupancy or Occupancy(limits.connections)
         self._connections: dict[ClientConnection, None] = {}
         #: All of them without the copy that iterating makes, for a loop that closes none.
         self.connections = self._connections.keys()
@@ -63,10 +64,6 @@ class Admission:
     def cap(self, connections: int) -> None:
         """Let no more than so many connections in, whatever the limits say."""
         self._occupancy.most = min(self._occupancy.most or connections, connections)
-
-    def share_limits(self, other: Admission) -> None:
-        """Before the first connection: count against the same limits as `other`."""
-        self._occupancy = other._occupancy
 
     def enter(
         self, connection: ClientConnection, displace: Callable[[], ClientConnection | None] = lambda: None
@@ -124,6 +121,12 @@ class Admission:
         count = self._occupancy.by_host.pop(connection.host) - 1
         if count:
             self._occupancy.by_host[connection.host] = count
+
+    def abort(self, are_meant: Callable[[ClientConnection], bool]) -> None:
+        """Close these connections at once, so that their clients connect anew, here or elsewhere."""
+        for connection in self:
+            if not connection.has_ended and are_meant(connection):
+                connection.abort()
 
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
         """The connections that have been in the lobby for longer than the limit."""

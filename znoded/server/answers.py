@@ -19,10 +19,12 @@ from znoded.jute.records import (
     SetWatchesRequest,
     WatchKindRequest,
 )
+from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.member_state import MemberState
-from znoded.server.receipts import Listener
+from znoded.server.limiter import Limiter
+from znoded.server.receipts import Listener, Receipts
 from znoded.server.set_watches import set_watches
+from znoded.server.state import ServerState
 from znoded.tree import reads
 
 ROOT = b"/"
@@ -34,10 +36,13 @@ Answer: TypeAlias = Callable[[ClientConnection, bytes], Reply]
 class Answers:
     """Answers the requests of all connections of one member. `by_op` has the answer to each op."""
 
-    def __init__(self, member: MemberState) -> None:
-        self._member = member
-        self._tree = member.tree
-        self._watches = member.watches
+    def __init__(self, state: ServerState, limiter: Limiter, backend: Backend, receipts: Receipts) -> None:
+        self._state = state
+        self._limiter = limiter
+        self._backend = backend
+        self._receipts = receipts
+        self._tree = state.tree
+        self._watches = state.watches
         self.by_op: Mapping[int, Answer] = {
             Op.EXISTS: self._exists,
             Op.GET_DATA: self._get_data,
@@ -88,7 +93,7 @@ class Answers:
         path = _required(request.path)
         if request.watch and not self._tree.roles_let_read(path, connection.identities):
             return ErrorCode.NO_AUTH, b""
-        if request.watch and not self._member.may_watch(connection, (path,)):
+        if request.watch and not self._limiter.may_watch(connection, (path,)):
             return ErrorCode.QUOTA_EXCEEDED, b""
         error, body = read(self._tree, path or ROOT, connection.identities)
         if request.watch and error in watched:
@@ -105,9 +110,9 @@ class Answers:
         return reads.get_ephemerals(self._tree, connection.session_id, _path(record), connection.identities)
 
     def _multi_read(self, connection: ClientConnection, record: bytes) -> Reply:
-        error, body = reads.multi_read(self._tree, record, connection.identities, self._member.limits.multi_read_bytes)
+        error, body = reads.multi_read(self._tree, record, connection.identities, self._state.limits.multi_read_bytes)
         if error == ErrorCode.QUOTA_EXCEEDED:
-            self._member.limit_hit("multi_read_bytes", connection.host, "a multiRead is refused")
+            self._limiter.hit("multi_read_bytes", connection.host, "a multiRead is refused")
         return error, body
 
     def _who_am_i(self, connection: ClientConnection, record: bytes) -> Reply:
@@ -120,7 +125,7 @@ class Answers:
 
     def _ping(self, connection: ClientConnection, record: bytes) -> Reply:
         if connection.listener is not None:
-            self._member.receipts.pinged(connection, connection.listener)
+            self._receipts.pinged(connection, connection.listener)
         return ErrorCode.OK, b""
 
     # ---- watches
@@ -136,7 +141,7 @@ class Answers:
             return ErrorCode.MARSHALLING_ERROR, b""
         if not self._tree.roles_let_read(path, connection.identities):
             return ErrorCode.NO_AUTH, b""
-        if not self._member.may_watch(connection, (path,)):
+        if not self._limiter.may_watch(connection, (path,)):
             return ErrorCode.QUOTA_EXCEEDED, b""
         add(path, connection)
         connection.listener = connection.listener or Listener()
@@ -161,10 +166,12 @@ class Answers:
     def _set_watches(self, connection: ClientConnection, record: bytes) -> Reply:
         old = SetWatchesRequest.decode(Reader(record))
         request = SetWatches2Request(old.relative_zxid, old.data, old.exist, old.child, (), ())
-        return set_watches(self._member, connection, request), b""
+        return set_watches(self._state, self._limiter, self._backend, connection, request), b""
 
     def _set_watches2(self, connection: ClientConnection, record: bytes) -> Reply:
-        return set_watches(self._member, connection, SetWatches2Request.decode(Reader(record))), b""
+        return set_watches(
+            self._state, self._limiter, self._backend, connection, SetWatches2Request.decode(Reader(record))
+        ), b""
 
 
 def _path(record: bytes) -> bytes | None:

@@ -7,8 +7,9 @@ from twisted.logger import Logger
 from znoded.access.audit import AUDITED, AuditLog
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
+from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection
-from znoded.server.member_state import MemberState
+from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES
 
 #: Closed connections whose writes may still be applied.
@@ -20,16 +21,17 @@ log = Logger()
 class Auditor:
     """Sees each command just after it was applied, before its client is answered."""
 
-    def __init__(self, member: MemberState) -> None:
+    def __init__(self, state: ServerState, availability: Availability) -> None:
         """Raises OSError if the audit file cannot be opened."""
-        self._member = member
-        self.log = AuditLog(member.config.audit)
+        self._state = state
+        self._availability = availability
+        self.log = AuditLog(state.config.audit)
         #: Session id and attach, oldest first.
         self._departed: dict[tuple[int, int], None] = {}
 
     def server(self, operation: str, result: str) -> None:
         """serverStart or serverStop."""
-        if not self._member.is_worker:
+        if not self._state.is_worker:
             self.log.server(operation, result)
 
     def connection_lost(self, connection: ClientConnection) -> None:
@@ -44,9 +46,9 @@ class Auditor:
         if len(command) < HEAD_BYTES or error == ErrorCode.SESSION_MOVED:
             return
         _, session_id, attach, _, op, _ = HEAD.unpack_from(command)
-        changes = ((event, path) for event, path, _ in self._member.tree.events)
+        changes = ((event, path) for event, path, _ in self._state.tree.events)
         try:
-            if op == Op.CLOSE_SESSION and self._member.serving and not self._member.is_worker:
+            if op == Op.CLOSE_SESSION and self._availability.serving and not self._state.is_worker:
                 for path in (path for event, path in changes if event == EventType.NODE_DELETED):
                     self.log.ephemeral_deleted(session_id, path)
             elif op in AUDITED and self._is_from_here(session_id, attach):
@@ -55,6 +57,6 @@ class Auditor:
             log.failure("cannot write the audit line of a request")
 
     def _is_from_here(self, session_id: int, attach: int) -> bool:
-        live = self._member.sessions.get(session_id)
+        live = self._state.sessions.get(session_id)
         connections = (live.connection, live.former) if live else ()
         return (session_id, attach) in self._departed or any(each and each.attach == attach for each in connections)

@@ -1,6 +1,6 @@
 """What the protocol front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
 
-In the other direction, a back end hands committed commands to `FrontEnd.apply_batch`, and a whole new state to
+In the other direction, a back end hands committed commands to `FrontEnd.apply_batch`, and a snapshot to
 `FrontEnd.load`.
 """
 
@@ -41,10 +41,6 @@ class Backend(Protocol):
         """Why committed commands do not arrive here although there may be a leader; empty if they do."""
 
     @property
-    def leader_silent_ms(self) -> int:
-        """How long ago the leader was heard."""
-
-    @property
     def outstanding(self) -> int:
         """How many of the commands proposed here are not applied yet."""
 
@@ -64,6 +60,9 @@ class Backend(Protocol):
     def propose(self, commands: list[bytes]) -> bool:
         """Have commands committed and applied, in the order of the calls."""
 
+    def propose_accepted(self, commands: list[bytes]) -> bool:
+        """The same for commands that a proxy accepted, perhaps before it knew that the disk is full."""
+
     def propose_attach(self, command: bytes) -> bool:
         """The same for a session's reconnect, which may be taken when writes are not."""
 
@@ -77,7 +76,10 @@ class Backend(Protocol):
         """Call `then(True)` once all that was committed before this call is applied here; False without a leader."""
 
     def tell_leader(self, payload: bytes) -> None:
-        """Send the leader a report of the sessions heard here. It may be lost."""
+        """Send the leader a report of the sessions heard here.
+
+        It arrives before any read that is asked for later, or else `FrontEnd.leader_reached` is called first.
+        """
 
     def tell_members(self, payload: bytes) -> None:
         """Send all other members, or a proxy's upstream, a report of the tenants' usage here. It may be lost."""

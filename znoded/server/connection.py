@@ -28,6 +28,7 @@ from zope.interface import implementer
 from znoded.access.auth import initial_identities, with_identities
 from znoded.access.logins import has_required
 from znoded.access.tls import certificate_identities
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.net.polling import PolledServer
 from znoded.net.sender import PlainSender, Sender, sender_for
@@ -35,11 +36,11 @@ from znoded.status.stats import RequestStats, ServerStats
 
 if TYPE_CHECKING:
     from znoded.config import Config, Limits
+    from znoded.jute.errors import ErrorCode
     from znoded.server.admission import Admission
     from znoded.server.flusher import Flusher
     from znoded.server.receipts import Listener
     from znoded.server.sessions import LiveSession
-    from znoded.status.four_letter_words import Words
     from znoded.tree.acl import Identity
 
     #: A request that waits for its turn: its xid, who answers it, its record. A write that is in the log has no one to
@@ -56,12 +57,7 @@ BURST_FACTOR = 16
 UNTIL_CONFIRMED = sys.maxsize
 
 #: The ops whose commands are made of what the client sent.
-WRITES = frozenset(
-    int(op)
-    for op in (
-        Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL, Op.DELETE, Op.SET_DATA, Op.SET_ACL, Op.MULTI,
-    )
-)  # fmt: skip
+WRITES = ops_with(Trait.WRITE)
 NO_WRITES: frozenset[int] = frozenset()
 _SYNC = frozenset((int(Op.SYNC),))
 
@@ -101,29 +97,41 @@ class State(IntEnum):
 NEW, OPENING, OPEN, ENDED = State
 
 
+#: What connections have received at one time.
+Received = Sequence[tuple["ClientConnection", bytes]]
+
+
 class RequestHandler(typing.Protocol):
     """What a connection uses of the pipeline."""
 
     kept_bytes_limit: int
-    serve_received: Callable[[Sequence[tuple[ClientConnection, bytes]]], None]
 
     def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None: ...
 
     def oversized(self, connection: ClientConnection, xid: int) -> None: ...
 
+    def refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None: ...
+
     def answer_waiting(self, connection: ClientConnection) -> None: ...
 
 
 class Host(typing.Protocol):
-    """What a connection uses of the front end that accepted it."""
+    """What a connection uses of the server that accepted it."""
 
-    config: Config
-    limits: Limits
     stats: ServerStats
     admission: Admission
     flusher: Flusher
-    words: Words
-    serving: bool
+    serve_read: Callable[[Received], None]
+    serve_polled: Callable[[Received], None]
+
+    @property
+    def config(self) -> Config: ...
+
+    @property
+    def limits(self) -> Limits: ...
+
+    @property
+    def serving(self) -> bool: ...
 
     @property
     def pipeline(self) -> RequestHandler: ...
@@ -148,15 +156,15 @@ class ClientConnection(Protocol):
         "_burst_bytes", "_need_bytes", "_reading_until_ms", "_sender", "_skip_bytes", "_skip_xid", "accepted_ms",
         "answered_sequence", "attach", "host", "identities", "identities_record", "in_line", "is_read_only",
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
-        "last_zxid", "listener", "live", "member", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
+        "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
         "writes_answered", "is_logged_in", "_is_draining", "tenant",
     )  # fmt: skip
     #: Whether it is the member's own, and no limit of those who connect counts for it.
     is_own = False
 
-    def __init__(self, member: Host) -> None:
-        self.member = member
+    def __init__(self, server: Host) -> None:
+        self.server = server
         self.state: State = NEW
         self.session_id = 0
         self.live: LiveSession | None = None
@@ -166,12 +174,12 @@ class ClientConnection(Protocol):
         self.identities: tuple[Identity, ...] = ()
         self.identities_record = b""
         #: Whether it has the identity that `auth.require` demands, if any.
-        self.is_logged_in = self.is_own or not member.config.auth.require
+        self.is_logged_in = self.is_own or not server.config.auth.require
         #: At a proxy with several cells, the tenant that it was routed by.
         self.tenant = b""
         self.read_only_byte = False
         #: Reads are answered with what is known here, without asking if that is the newest.
-        self.is_serializable = member.config.client.reads == "serializable"
+        self.is_serializable = server.config.client.reads == "serializable"
         #: Served by a member that is cut off.
         self.is_read_only = False
         #: The writes that may go to the log.
@@ -217,24 +225,24 @@ class ClientConnection(Protocol):
         self.host: str = shown_address(getattr(peer, "host", "127.0.0.1"))
         self.port: int = getattr(peer, "port", 0)
         self._sender: Sender = sender_for(transport, self._resume)
-        self.accepted_ms = self.member.monotonic_ms()
-        self.add_identities(initial_identities(self.host, self.member.config.auth))
-        self.member.connection_made(self)
+        self.accepted_ms = self.server.monotonic_ms()
+        self.add_identities(initial_identities(self.host, self.server.config.auth))
+        self.server.connection_made(self)
 
     def handshakeCompleted(self) -> None:
         """TLS is up: a certificate the client showed and the context accepted names it."""
-        self.add_identities(certificate_identities(self.transport, self.member.config.auth))
+        self.add_identities(certificate_identities(self.transport, self.server.config.auth))
 
-    def move_to(self, member: Host) -> None:
+    def move_to(self, server: Host) -> None:
         """Before its first request: go to another front end of the process, and have that one's settings."""
-        self.member.admission.leave(self)
-        self.member = member
-        auth = member.config.auth
+        self.server.admission.leave(self)
+        self.server = server
+        auth = server.config.auth
         self.identities, self.is_logged_in = (), not auth.require
-        self.is_serializable = member.config.client.reads == "serializable"
+        self.is_serializable = server.config.client.reads == "serializable"
         self.add_identities(initial_identities(self.host, auth))
         self.add_identities(certificate_identities(self.transport, auth))
-        member.connection_made(self)
+        server.connection_made(self)
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
         self.state = ENDED
@@ -242,7 +250,7 @@ class ClientConnection(Protocol):
         self.out.clear()
         self.out_bytes = 0
         self._sender.let_go()
-        self.member.connection_lost(self)
+        self.server.connection_lost(self)
 
     @property
     def has_ended(self) -> bool:
@@ -260,12 +268,12 @@ class ClientConnection(Protocol):
             self.out.clear()
             self.out_bytes = 0
         self._sender.finish()
-        self.member.admission.linger(self, self.member.monotonic_ms())
+        self.server.admission.linger(self, self.server.monotonic_ms())
 
     @property
     def is_closed(self) -> bool:
         """Whether its socket is closed."""
-        return self not in self.member.admission
+        return self not in self.server.admission
 
     @property
     def client_has_closed(self) -> bool:
@@ -307,12 +315,12 @@ class ClientConnection(Protocol):
     def add_identities(self, gained: tuple[Identity, ...]) -> None:
         """The client showed who else it is. Identities belong to the connection and are never taken away."""
         self.identities, self.identities_record = with_identities(self.identities, gained)
-        self.is_logged_in = self.is_logged_in or has_required(gained, self.member.config.auth)
+        self.is_logged_in = self.is_logged_in or has_required(gained, self.server.config.auth)
 
     # ---- in
 
     def dataReceived(self, data: bytes) -> None:
-        self.member.pipeline.serve_received([(self, data)])
+        self.server.serve_read([(self, data)])
 
     def joined(self, data: bytes) -> bytes:
         """What can be served of `data` and of what is kept from before it; nothing, if more has to come first."""
@@ -322,7 +330,7 @@ class ClientConnection(Protocol):
             if self._skip_bytes:
                 return b""
             self.kept = None
-            self.member.pipeline.oversized(self, self._skip_xid)
+            self.server.pipeline.oversized(self, self._skip_xid)
             return data[skipped_bytes:]
         if self.kept is None:
             return data
@@ -364,7 +372,7 @@ class ClientConnection(Protocol):
             self.keep(bytes(self.kept or b"") + data)
             self.stop_reading()
         elif data:
-            self.member.pipeline.serve([(self, data)])
+            self.server.pipeline.serve([(self, data)])
         self.go_on()
 
     def is_stalled(self) -> bool:
@@ -375,7 +383,7 @@ class ClientConnection(Protocol):
             return True
         if not self.pending:
             return False  # without a write of its own under way nothing would tell it to go on
-        return self.member.is_over_outstanding_limit(self)
+        return self.server.is_over_outstanding_limit(self)
 
     def stop_reading(self) -> None:
         """Serve nothing more of what the client sends until `go_on`.
@@ -398,7 +406,7 @@ class ClientConnection(Protocol):
 
     @property
     def _may_keep_more(self) -> bool:
-        return len(self.kept or b"") <= self.member.pipeline.kept_bytes_limit
+        return len(self.kept or b"") <= self.server.pipeline.kept_bytes_limit
 
     def _receive(self, on: bool) -> None:
         transport: Any = self.transport
@@ -409,7 +417,7 @@ class ClientConnection(Protocol):
 
     def go_on(self) -> None:
         """Read on, if the reason for the pause is gone: first what was received before it."""
-        if self.is_reading or self.has_ended or not self.member.serving:
+        if self.is_reading or self.has_ended or not self.server.serving:
             return
         if self.is_stalled():
             self.stop_reading()  # for another reason, perhaps, and it has to be heard now
@@ -418,7 +426,7 @@ class ClientConnection(Protocol):
             return  # its session is about to end
         self.is_reading = True
         if self.kept and not self._skip_bytes and not self.waits_at_gate:  # which serves what waits there
-            self.member.pipeline.serve([(self, self.take_kept())])
+            self.server.pipeline.serve([(self, self.take_kept())])
         if self.is_reading and not self.has_ended:
             self._receive(True)
 
@@ -426,12 +434,12 @@ class ClientConnection(Protocol):
         """The peer has taken all that was queued."""
         if self.state is ENDED:
             return
-        self._reading_until_ms = self.member.monotonic_ms() + (self.live.timeout_ms if self.live else 0)
+        self._reading_until_ms = self.server.monotonic_ms() + (self.live.timeout_ms if self.live else 0)
         if self.out:
             self.flush()
-        self.member.pipeline.answer_waiting(self)
-        self.member.flusher.flush_later(self)
-        self.member.flusher.flush()
+        self.server.pipeline.answer_waiting(self)
+        self.server.flusher.flush_later(self)
+        self.server.flusher.flush()
         self.go_on()
 
     # ---- out
@@ -504,7 +512,7 @@ class ClientConnection(Protocol):
         self.out.append(frame)
         self.out_bytes += len(frame)
         self.stats.packets_sent += 1
-        self.member.stats.packets_sent += 1
+        self.server.stats.packets_sent += 1
 
     def notify(self, frame: bytes) -> None:
         """Queue a watch notification behind what was answered so far."""
@@ -533,15 +541,15 @@ class ClientConnection(Protocol):
 
         A burst of events that came faster than anyone could read has more room, and so has a client that reads.
         """
-        limit_bytes = self.member.limits.queued_bytes_per_connection
+        limit_bytes = self.server.limits.queued_bytes_per_connection
         queued_bytes = self.out_bytes - self.waiting_bytes
         if queued_bytes <= limit_bytes:
             return
         if queued_bytes > limit_bytes * BURST_FACTOR or (
-            queued_bytes > limit_bytes + self._burst_bytes and self.member.monotonic_ms() > self._reading_until_ms
+            queued_bytes > limit_bytes + self._burst_bytes and self.server.monotonic_ms() > self._reading_until_ms
         ):
             size = f"{self.out_bytes} bytes are queued for it (limits.queued_bytes_per_connection)"
-            self.member.cut_off(self, f"does not read: {size}", "queued_bytes_per_connection")
+            self.server.cut_off(self, f"does not read: {size}", "queued_bytes_per_connection")
 
     def waiting(self) -> deque[Waiting]:
         """The queue of requests not answered yet, made when first needed."""

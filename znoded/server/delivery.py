@@ -9,21 +9,24 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.net.wall_clock import wall_ms
 from znoded.server.auditor import Auditor
+from znoded.server.availability import Availability
 from znoded.server.connection import OPEN, ClientConnection
+from znoded.server.expiry_log import ExpiryLog
+from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
-from znoded.server.member_state import MemberState
-from znoded.server.migration import MigrationListener
 from znoded.server.pipeline import Pipeline
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
-from znoded.server.tenant_moves import TenantMoves
+from znoded.server.state import ServerState
 from znoded.tree.acl import Acls, allowed
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs
+from znoded.tree.migration.phases import Listener
 from znoded.tree.moves.commands import INTERNAL_OPS as MOVE_OPS
 from znoded.tree.pulse import paced
 from znoded.tree.tree import Applied
@@ -35,50 +38,65 @@ OP_OFFSET = struct.calcsize(">qqqq")
 ANSWERS = (DECIDED_RECONFIG, TXN)
 #: Of fewer watchers one may well be the writer, whose notification and reply are better sent together.
 CROWD_WATCHERS = 8
+#: So many are in no cache of the processor. They are notified in the order in which they connected, which is about the
+#: order of their objects and sockets in memory.
+SORTED_WATCHERS = 4096
 
 
 class Delivery:
     """Applies batches of commands for one member."""
 
     def __init__(
-        self, member: MemberState, pipeline: Pipeline, handshake: Handshake, migration: MigrationListener
+        self,
+        state: ServerState,
+        availability: Availability,
+        flusher: Flusher,
+        expiry_log: ExpiryLog,
+        pipeline: Pipeline,
+        handshake: Handshake,
+        migration: Listener,
+        move_applied: Callable[[bytes, int], None],
+        applied: Callable[[], None],
     ) -> None:
+        """`move_applied(command, error)` follows each command of a tenant's move, and `applied()` each batch."""
         self._migration = migration
-        self._member = member
+        self._state = state
+        self._availability = availability
+        self._flusher = flusher
+        self._expiry_log = expiry_log
         self._pipeline = pipeline
         self._handshake = handshake
-        self._flusher = member.flusher
         self._notified = 0  # watchers, in the batch that is being applied
-        #: Called after each batch, where somebody follows what is applied.
-        self.applied: Callable[[], None] | None = None
+        self._move_applied = move_applied
+        self._applied = applied
         self.auditor: Auditor | None = None
-        self.moves = TenantMoves(member)
+
+    def follow_audit_settings(self) -> None:
+        """Begin or end auditing, as the configuration says now. Raises OSError if the audit file cannot be opened."""
+        is_enabled = self._state.config.audit.enabled
+        self.auditor = (self.auditor or Auditor(self._state, self._availability)) if is_enabled else None
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply commands that follow each other in the log, and send what comes of them."""
-        tree = self._member.tree
+        tree = self._state.tree
         last_zxid = tree.base + first_index + len(commands) - 1 if tree.migration is None else -1
         for run, applied in runs(tree, first_index, commands, self._migration):
             self._deliver(run, applied, last_zxid)
-        self._migration.batch_applied()
-        if tree.tenants is not None:
-            self._member.tenancy.applied()
+        self._applied()
         if self.auditor is not None:
             self.auditor.log.flush()
         self._flusher.flush()
         if self._notified:
             self._count_notifications(commands[0])
-        if self.applied is not None:
-            self.applied()
 
     def _deliver(self, commands: Iterable[bytes], applied: Iterator[Applied], last_zxid: int) -> None:
         """Carry out each command, and queue its notifications and its reply."""
-        member = self._member
-        tree = member.tree
+        state = self._state
+        tree = state.tree
         migration = tree.migration
         events = tree.events
-        watchers = member.watches.watchers
-        find = member.sessions.get
+        watchers = state.watches.watchers
+        find = state.sessions.get
         answer_waiting = self._pipeline.answer_waiting
         to_flush = self._flusher.to_flush
         pack = REPLY.pack
@@ -132,7 +150,7 @@ class Delivery:
         count, self._notified = self._notified, 0
         if len(first_command) >= HEAD.size:
             delay_ms = max(0, wall_ms() - HEAD.unpack_from(first_command)[0])
-            self._member.stats.watch_delays.observe(delay_ms / 1000, count)
+            self._state.stats.watch_delays.observe(delay_ms / 1000, count)
 
     def _catch_up(self, command: bytes) -> None:
         """Answer the reads that its session sent before this command: they must not see what it does."""
@@ -149,22 +167,24 @@ class Delivery:
 
         No other follows the last one of a batch, to be sent with it: a crowd gets that one at once.
         """
-        member = self._member
-        pulse = member.tree.pulse
+        state = self._state
+        pulse = state.tree.pulse
         frame = b""
         told: list[ClientConnection] = []  # of `frame`, which is queued once it is known whether another follows
-        for event_type, path, acl in paced(member.tree.events, pulse):
-            if watchers := member.watches.fire(event_type, path):
+        for event_type, path, acl in paced(state.tree.events, pulse):
+            if watchers := state.watches.fire(event_type, path):
                 pulse()
                 self._queue(frame, told)
                 frame = notification_frame(zxid, event_type, path)
                 told = watchers if acl is None else _readers(watchers, acl)
-                if member.tree.tenants is not None:
-                    told = [each for each in told if member.tree.roles_let_read(path, each.identities)]
+                if state.tree.tenants is not None:
+                    told = [each for each in told if state.tree.roles_let_read(path, each.identities)]
+                if len(told) >= SORTED_WATCHERS:
+                    told.sort(key=attrgetter("accepted_ms"))
                 self._notified += len(told)
         if ends_batch and len(told) >= CROWD_WATCHERS:
             others = ClientConnection.notify_idle(told, frame)
-            member.stats.packets_sent += len(told) - len(others)
+            state.stats.packets_sent += len(told) - len(others)
             self._queue(frame, others)
         elif told:
             self._queue(frame, told)
@@ -182,28 +202,29 @@ class Delivery:
             self._handshake.session_created(session_id, attach, error)
         elif op == ATTACH:
             self._handshake.session_attached(session_id, attach, error)
-        elif op == Op.CLOSE_SESSION and session_id in self._member.tree.sessions:
+        elif op == Op.CLOSE_SESSION and session_id in self._state.tree.sessions:
             # The decision to expire it was overtaken: somebody had come back for it.
-            live = self._member.sessions.get(session_id)
+            live = self._state.sessions.get(session_id)
             if live is not None and live.closing:
-                self._member.sessions.reopen([live])
+                self._state.sessions.reopen([live])
                 for connection in (live.connection, live.former):
                     if connection is not None:
                         self._flusher.flush_later(connection)  # which reads on
         elif op == Op.CLOSE_SESSION:
             self._session_ended(session_id, attach, sequence, error)
         elif op in MOVE_OPS:
-            self.moves.applied(command, error)
+            self._move_applied(command, error)
         return op not in ANSWERS
 
     def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:
         """Answer the client that closed its session; one whose session expired is closed mutely, as ZooKeeper does."""
-        member = self._member
-        live = member.sessions.remove(session_id)
+        state = self._state
+        live = state.sessions.remove(session_id)
         if live is not None and live.closing and sequence == EXPIRY_SEQUENCE:
-            member.sessions.expired_count += 1
-        if live is not None and sequence == EXPIRY_SEQUENCE and member.serving:  # not while the log is replayed
-            member.expiry_log.expired(live, member.number)
+            state.sessions.expired_count += 1
+        # Not while the log is replayed.
+        if live is not None and sequence == EXPIRY_SEQUENCE and self._availability.serving:
+            self._expiry_log.expired(live, state.number)
         if live is not None and live.former is not None:
             live.former.abort()
         if live is None or live.connection is None:
@@ -214,7 +235,7 @@ class Delivery:
         elif not connection.has_ended:
             if connection.pending:
                 xid, _, _ = connection.pending.popleft()
-                connection.put(reply_frame(xid, member.zxid, error))
+                connection.put(reply_frame(xid, state.zxid, error))
             connection.finish()
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Iterable
-from typing import Any, Protocol
+from typing import Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
+
+from znoded.net.reactor_types import Reactor
 
 STEP_S = 0.02
 
@@ -29,7 +31,7 @@ class Drainable(Protocol):
 class Drain:
     """`done` fires when no connection is left or the time is over. Cancel it to make it fire at once."""
 
-    def __init__(self, reactor: Any, connections: Iterable[Drainable], duration_ms: int) -> None:
+    def __init__(self, reactor: Reactor, connections: Iterable[Drainable], duration_ms: int) -> None:
         self._reactor = reactor
         self._waiting = deque(connections)
         self._closing: list[Drainable] = []

@@ -9,12 +9,12 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Iterable
-from typing import Any
 
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
-from znoded.net.limited_log import LimitedLog
+from znoded.net.rate_limited_log import RateLimitedLog
+from znoded.net.reactor_types import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions import LiveSession, SessionTracker
@@ -35,8 +35,8 @@ log = Logger()
 class ExpiryLog:
     """Keeps `LiveSession.address`, and logs it when the session expires."""
 
-    def __init__(self, reactor: Any, backend: Backend, tree: Tree) -> None:
-        self._log = LimitedLog(log, reactor, "expired sessions", LINES_PER_MINUTE)
+    def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
+        self._log = RateLimitedLog.about(log, reactor, "expired sessions", LINES_PER_MINUTE)
         self._backend = backend
         self._tree = tree
         self._new: list[LiveSession] = []  # connected since the last regular report

@@ -7,7 +7,7 @@ import time
 from twisted.logger import Logger
 
 from znoded.server.connection import ClientConnection
-from znoded.server.turns import Turns
+from znoded.server.fair_scheduler import FairScheduler
 from znoded.status.stats import ServerStats
 from znoded.tree.tree import Tree
 
@@ -17,10 +17,10 @@ log = Logger()
 class Flusher:
     """Collects the connections that have something to send."""
 
-    def __init__(self, tree: Tree, stats: ServerStats, turns: Turns) -> None:
+    def __init__(self, tree: Tree, stats: ServerStats, scheduler: FairScheduler) -> None:
         self._tree = tree
         self._stats = stats
-        self._turns = turns
+        self._scheduler = scheduler
         #: Those whose `touched` is set.
         self.to_flush: list[ClientConnection] = []
         #: By session, the connections whose clients were too slow to be told all that their last write let be answered.
@@ -46,28 +46,32 @@ class Flusher:
             connection.touched = False
             if not connection.pending and connection.waits_for_writes:
                 connection.waits_for_writes = False
-                self._turns.wait(connection)
+                self._scheduler.wait(connection)
             try:
                 if connection.out:  # seldom, which saves a call for each
                     connection.flush()
-                connection.forget_waiting_bytes()
+                if connection.waiting_bytes:  # which one that was only sent an event has not
+                    connection.forget_waiting_bytes()
                 if not connection.is_reading:
                     connection.go_on()
             except Exception:
                 self.failed(connection)
 
     def _count_answers(self, connections: list[ClientConnection]) -> None:
-        """Put the writes that were answered into the figures."""
+        """Put the writes that were answered into the metrics."""
         now = time.monotonic()
         zxid = self._tree.zxid
-        stats = self._stats
-        count_before, sum_before_ms = stats.latency_count, stats.latency_sum_ms
+        by_arrival: dict[float, int] = {}  # the writes of a batch were received at a few times only
         for connection in connections:
             if answered := connection.writes_answered:
                 connection.writes_answered = 0
                 connection.last_zxid = zxid
-                latency_ms = (now - connection.last_received) * 1000.0
-                connection.stats.answered(answered, latency_ms)
-                stats.answered(answered, latency_ms)
+                received = connection.last_received
+                connection.stats.answered(answered, (now - received) * 1000.0)
+                by_arrival[received] = by_arrival.get(received, 0) + answered
+        stats = self._stats
+        count_before, sum_before_ms = stats.latency_count, stats.latency_sum_ms
+        for received, answered in by_arrival.items():
+            stats.answered(answered, (now - received) * 1000.0)
         if count := stats.latency_count - count_before:
             stats.writes.observe((stats.latency_sum_ms - sum_before_ms) / count / 1000, count)

@@ -9,20 +9,30 @@ import hmac
 import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol
+from typing import Protocol
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
 from znoded.net.proxy_header import may_be_header
+from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.cluster_probe import answer_to
 from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
-from znoded.server.member_state import MemberState
-from znoded.server.new_sessions import NewSessions
+from znoded.server.expiry_log import ExpiryLog
+from znoded.server.flusher import Flusher
+from znoded.server.leases import Leases
+from znoded.server.limiter import Limiter
+from znoded.server.new_sessions import NewSessions, OpenSession
+from znoded.server.read_gate import ReadGate
 from znoded.server.replies import connect_frame
 from znoded.server.resumes import Resumes
 from znoded.server.sessions import LiveSession
+from znoded.server.state import ServerState
+from znoded.status.four_letter_words import Words
 from znoded.tree.proposals import attach_session
 from znoded.tree.sessions import (
     AT_A_PROXY,
@@ -43,9 +53,22 @@ CONNECT_REQUEST_BYTES_MOST = 128 * 1024
 SIBLING_BITS = 10
 
 
+def new_mark() -> int:
+    """Tells the attaches of this process from those of any other with the same number."""
+    return int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
+
+
 def sibling_mark(mark: int, count: int) -> int:
     """The mark of the `count`th worker process of the parent with `mark`."""
     return mark ^ count % (1 << SIBLING_BITS)
+
+
+def _why_no_connect_request(word: bytes, length: int) -> str:
+    """`word` is the first four bytes of a connection, and `length` the same as a number."""
+    if may_be_header(word):
+        return "sent a PROXY header, but its address is not in client.proxy_protocol_from"
+    most = CONNECT_REQUEST_BYTES_MOST
+    return f"sent a first frame of {length} bytes, but a connect request has {CONNECT_REQUEST_BYTES} to {most}"
 
 
 class Router(Protocol):
@@ -61,29 +84,48 @@ class Router(Protocol):
 class Handshake:
     """Opens and resumes sessions for one member, and answers four-letter words."""
 
-    def __init__(self, member: MemberState, reactor: Any, resumes: Resumes) -> None:
-        self._member = member
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        backend: Backend,
+        flusher: Flusher,
+        leases: Leases,
+        gate: ReadGate | None,
+        expiry_log: ExpiryLog,
+        reactor: Reactor,
+        resumes: Resumes,
+        open_session: OpenSession,
+        confirm_upstream: Callable[[Callable[[bool], None]], None],
+        words: Callable[[], Words],
+        number: int,
+        mark: int,
+        router: Router | None,
+    ) -> None:
+        """`confirm_upstream` is as `ReadGate.confirm`, for what ZooKeeper has committed in a live migration."""
+        self._state = state
+        self._availability = availability
+        self._limiter = limiter
+        self._backend = backend
+        self._flusher = flusher
+        self._leases = leases
+        self._gate = gate
+        self._expiry_log = expiry_log
         self._resumes = resumes
-        self.new_sessions = NewSessions(member, reactor, self._open)
-        self.attach_as(member.number, int.from_bytes(secrets.token_bytes(MARK_BITS // 8)))
+        self._open_session = open_session
+        self._confirm_upstream = confirm_upstream
+        self._words = words
+        self.new_sessions = NewSessions(state, availability, limiter, reactor, self._open)
+        #: Whose connections they are, in each attach. A worker uses the number of its parent.
+        self._number, self._mark = number, mark
+        self._first_attach = self._next_attach(0)
         #: Connections that wait for a session, by its id and their attach: its command is on its way through the log.
         self._opening: dict[tuple[int, int], ClientConnection] = {}
-        #: As `ReadGate.confirm`, for what ZooKeeper has committed; set by the `MigrationListener`.
-        self.confirm_upstream: Callable[[Callable[[bool], None]], None]
-        self.router: Router | None = None
+        self._router = router
         self.request_count = 0
         self.zxid_ahead_count = 0
         self.revalidate_count = 0  # those that asked for a session they had
-
-    @property
-    def mark(self) -> int:
-        """That of this process, in each attach."""
-        return self._mark
-
-    def attach_as(self, number: int, mark: int) -> None:
-        """Before the first connection: what its attach is made of. A worker uses the number of its parent."""
-        self._number, self._mark = number, mark
-        self._first_attach = self._next_attach(0)
 
     def forget_all(self) -> None:
         """What would answer those that wait may have been applied unseen; they are closed."""
@@ -91,49 +133,49 @@ class Handshake:
 
     def consume(self, connection: ClientConnection, data: bytes) -> bytes:
         """Take the first frame from `data`, and return the rest; or have it kept, until the frame is whole."""
-        if self.router is not None and self.router.hand_over(connection, data):
+        if self._router is not None and self._router.hand_over(connection, data):
             return b""
         if len(data) < 4:
             connection.keep(data, 4)
             return b""
-        words = self._member.words
+        words = self._words()
         word = data[:4]
         if words.is_word(word):
             self._received(connection)
             connection.is_reading = False  # nothing more is, and `stat` and `cons` show it
             connection.state = OPENING
-            words.ask(word, data[4:], partial(self._answer_word, connection))
+            if answer := self.answer_probe(data):
+                self._answer_word(connection, answer)
+            else:
+                words.ask(word, data[4:], partial(self._answer_word, connection))
             connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
-            return b""
-        if may_be_header(word):
-            self._member.cut_off(
-                connection, "sent a PROXY header, but its address is not in client.proxy_protocol_from"
-            )
             return b""
         (length,) = INT.unpack(word)
         if not CONNECT_REQUEST_BYTES <= length <= CONNECT_REQUEST_BYTES_MOST:
-            most = CONNECT_REQUEST_BYTES_MOST
-            self._member.cut_off(
-                connection,
-                f"sent a first frame of {length} bytes, but a connect request has {CONNECT_REQUEST_BYTES} to {most}",
-            )
+            self._limiter.cut_off(connection, _why_no_connect_request(word, length))
             return b""
         if len(data) < 4 + length:
             connection.keep(data, 4 + length)
             return b""
         if is_handshake(data, 4):
-            self._member.cut_off(connection, "is a proxy or a member that was given this client port as a peer address")
+            self._limiter.cut_off(
+                connection, "is a proxy or a member that was given this client port as a peer address"
+            )
             return b""
         try:
             request = ConnectRequest.decode(Reader(data, 4, 4 + length))
         except JuteError as error:
-            self._member.cut_off(connection, f"sent an invalid connect request: {error}")
+            self._limiter.cut_off(connection, f"sent an invalid connect request: {error}")
             return b""
         self._received(connection)
         self.request_count += 1
         self.revalidate_count += request.session_id != 0
         self._connect(connection, request)
         return data[4 + length :]
+
+    def answer_probe(self, first_bytes: bytes) -> bytes:
+        """Empty unless a member of this cluster asks whose port this is."""
+        return answer_to(first_bytes, lambda: self._backend.cluster_id)
 
     def _answer_word(self, connection: ClientConnection, answer: bytes) -> None:
         if not connection.has_ended:
@@ -144,47 +186,51 @@ class Handshake:
     def _received(self, connection: ClientConnection) -> None:
         """Count a packet that the pipeline does not see."""
         connection.stats.packets_received += 1
-        self._member.stats.packets_received += 1
+        self._state.stats.packets_received += 1
 
     def _connect(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool = False) -> None:
         """`is_confirmed`: all that was committed when the request came is applied here."""
-        member = self._member
-        if self.router is not None and not self.router.admits(connection):
+        state = self._state
+        if self._router is not None and not self._router.admits(connection):
             return
-        if member.is_draining or (member.turns_clients_away and not (member.is_read_only and request.read_only)):
+        availability = self._availability
+        is_read_only = availability.is_read_only
+        if availability.is_draining or (availability.turns_clients_away and not (is_read_only and request.read_only)):
             connection.abort()
             return
-        live = None if member.is_read_only else self._session_of(request)
-        if live is not None and live.session_id in member.tree.moves.ending:
+        live = self._session_of(request) if request.session_id and not is_read_only else None
+        if live is not None and live.session_id in state.tree.moves.ending:
             connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
             return
         if live is not None:
             self._resumes.heard(connection, live)  # or its expiry could overtake the attach
-        if (member.has_storm or len(self.new_sessions)) and connection.client_has_closed:
+        if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:
             connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
             return
-        is_behind = request.last_zxid_seen > member.zxid
-        may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in member.tree.sessions)
-        confirm = self.confirm_upstream if member.follows else member.gate.confirm if member.gate else None
-        if may_be_behind and confirm is not None and not is_confirmed and not member.is_read_only:
+        is_behind = request.last_zxid_seen > state.zxid
+        may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in state.tree.sessions)
+        confirm = self._confirm_upstream if availability.follows else self._gate.confirm if self._gate else None
+        if may_be_behind and confirm is not None and not is_confirmed and not is_read_only:
             connection.state = OPENING
             self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
         connection.read_only_byte = request.read_only is not None
-        is_current = (is_confirmed or confirm is None) and not member.is_read_only
-        if is_behind and is_current and live is None and (self.router is not None or member.tree.moves.by_name):
+        is_current = (is_confirmed or confirm is None) and not is_read_only
+        if is_behind and is_current and live is None and (self._router is not None or state.tree.moves.by_name):
             self._turn_away(connection)  # its zxid is another cell's, which this one may never reach
             return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
             self.zxid_ahead_count += 1
             seen = request.last_zxid_seen
-            member.cut_off(connection, f"has seen zxid {seen:#x}, which is ahead of this member's {member.zxid:#x}")
+            self._limiter.cut_off(
+                connection, f"has seen zxid {seen:#x}, which is ahead of this member's {state.zxid:#x}"
+            )
             return
-        config = member.config
+        config = state.config
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
-        member.admission.leave_lobby(connection)
-        if member.is_read_only:
+        state.admission.leave_lobby(connection)
+        if is_read_only:
             self._open_read_only(connection, request, timeout_ms)
             return
         if live is not None:
@@ -196,10 +242,10 @@ class Handshake:
 
     def _session_of(self, request: ConnectRequest) -> LiveSession | None:
         """The session that a request resumes, if it has the password: a wrong one must not disturb the owner."""
-        session = self._member.tree.sessions.get(request.session_id)
+        session = self._state.tree.sessions.get(request.session_id)
         if session is None or not hmac.compare_digest(session.password, request.password or b""):
             return None
-        return self._member.sessions.get(request.session_id)
+        return self._state.sessions.get(request.session_id)
 
     def forget(self, connection: ClientConnection) -> None:
         """The connection has its session, or is closed."""
@@ -216,14 +262,14 @@ class Handshake:
             connection.abort()
 
     def _open(self, connection: ClientConnection, timeout_ms: int) -> None:
-        member = self._member
-        if len(member.sessions) + len(self.new_sessions.proposed) >= member.limits.sessions:
-            member.cut_off(
-                connection, f"there are already {len(member.sessions)} sessions (limits.sessions)", "sessions"
+        state = self._state
+        if len(state.sessions) + len(self.new_sessions.proposed) >= state.limits.sessions:
+            self._limiter.cut_off(
+                connection, f"there are already {len(state.sessions)} sessions (limits.sessions)", "sessions"
             )
             return
         connection.state = OPENING
-        if not member.open_session(self._first_attach, timeout_ms, partial(self._assigned, connection, [])):
+        if not self._open_session(self._first_attach, timeout_ms, partial(self._assigned, connection, [])):
             connection.abort()
 
     def _assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
@@ -236,8 +282,8 @@ class Handshake:
             connection.abort()
 
     def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Propose a session that no connection waits for; see `MemberState.open_session`."""
-        return self._member.open_session(self._first_attach, timeout_ms, assigned)
+        """Propose a session that no connection waits for; see `OpenSession`."""
+        return self._open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:
         return next_attach(attach, self._number, self._mark)
@@ -253,21 +299,20 @@ class Handshake:
         One that was refused is a repetition, or its id is old: so is that of a member whose clock was set back, and
         that did not know of its last sessions. The client comes back.
         """
-        member = self._member
+        state = self._state
         if error:
             if connection := self._opening.pop((session_id, attach), None):
                 connection.abort()
             return
-        session = member.tree.sessions[session_id]
-        live = member.sessions.add(session_id, session.timeout_ms, shared(member.monotonic_ms()), session.attach)
+        session = state.tree.sessions[session_id]
+        live = state.sessions.add(session_id, session.timeout_ms, shared(state.monotonic_ms()), session.attach)
         self._let_in(live, session.password)
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:
-        member = self._member
-        session = member.tree.sessions[live.session_id]
+        session = self._state.tree.sessions[live.session_id]
         # What the session sent on its old connection takes effect before anything it sends on this one, or never.
         live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))
-        if not member.backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
+        if not self._backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
             connection.abort()
             return
         connection.state = OPENING
@@ -275,14 +320,14 @@ class Handshake:
 
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
         """A connection, here or at another member, took a session over, or may not."""
-        member = self._member
+        state = self._state
         self._resumes.attached(session_id)
-        live = member.sessions.get(session_id)
+        live = state.sessions.get(session_id)
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)
             if connection is not None and error == ErrorCode.SESSION_EXPIRED:
                 self._turn_away(connection)
-                member.flusher.flush_later(connection)
+                self._flusher.flush_later(connection)
             elif connection is not None:
                 connection.abort()  # another one was later; its client comes back, if it still wants the session
             return
@@ -290,9 +335,9 @@ class Handshake:
             live.former.abort()
         if live.connection is not None:
             self._detach(live, live.connection, attach)
-        session = member.tree.sessions[session_id]
+        session = state.tree.sessions[session_id]
         live.attach = attach
-        member.sessions.renew(live, session.timeout_ms, member.monotonic_ms())
+        state.sessions.renew(live, session.timeout_ms, state.monotonic_ms())
         self._let_in(live, session.password)
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
@@ -318,33 +363,36 @@ class Handshake:
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
             return
+        if not self._leases.admit(connection, live):
+            connection.abort()
+            return
         self.forget(connection)
         live.connection = connection
         connection.live = live
-        self._member.expiry_log.connected(live, connection.host, connection.port)
+        self._expiry_log.connected(live, connection.host, connection.port)
         connection.session_id = live.session_id
         connection.attach = live.attach
         connection.last_op = Op.CREATE_SESSION
         connection.last_xid = 0
-        connection.last_zxid = self._member.zxid
+        connection.last_zxid = self._state.zxid
         connection.state = OPEN
         self._respond(connection, live.timeout_ms, live.session_id, password)
-        self._member.flusher.flush_later(connection)
+        self._flusher.flush_later(connection)
 
     def _open_read_only(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
         """Serve a client that asked for it with what is known here. It keeps its session if it has one."""
-        member = self._member
-        if request.session_id and not member.tree.cell_secret:
+        state = self._state
+        if request.session_id and not state.tree.cell_secret:
             connection.abort()  # nothing is applied here yet, so that no password can be judged
             return
-        password = password_if_not_over(member.tree, request.session_id)
+        password = password_if_not_over(state.tree, request.session_id)
         if password is not None and hmac.compare_digest(password, request.password or b""):
             session_id = request.session_id
         elif request.session_id:
             self._turn_away(connection)
             return
         else:
-            session_id, password = member.next_session_id(), secrets.token_bytes(PASSWORD_BYTES)
+            session_id, password = state.next_session_id(), secrets.token_bytes(PASSWORD_BYTES)
         connection.session_id = session_id
         connection.is_read_only = True
         connection.forbid_writes()

@@ -8,8 +8,13 @@ from typing import Any
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
-from znoded.server.member_state import MemberState
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.limiter import Limiter
+from znoded.server.state import ServerState
+from znoded.server.tree_monitor import TreeMonitor
 from znoded.tree.ages import SKEW_MS, Ages
 from znoded.tree.lock_delay import Delays
 from znoded.tree.proposals import expire_session, sweep_node
@@ -36,16 +41,22 @@ log = Logger()
 class Housekeeping:
     """The timers of one member. Each decision becomes a command; the log decides when it takes effect."""
 
-    def __init__(self, member: MemberState, reactor: Any) -> None:
-        self._member = member
+    def __init__(
+        self, state: ServerState, availability: Availability, limiter: Limiter, backend: Backend, reactor: Reactor
+    ) -> None:
+        self._state = state
+        self._availability = availability
+        self._limiter = limiter
+        self._backend = backend
         self._reactor = reactor
         self._last_look_ms = 0
         self._ending: Any = None
         self._delays = Delays()
+        self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
-        member.tree.history.aged_revision = -1  # no age is known before `start`
-        self._look_ms = max(member.config.tick_ms, LOOK_MS_LEAST)
-        tree = member.config.tree
+        state.tree.history.aged_revision = -1  # no age is known before `start`
+        self._look_ms = max(state.config.tick_ms, LOOK_MS_LEAST)
+        tree = state.config.tree
         self._timers = (
             (LoopingCall(self._end_silent_sessions), self._look_ms / 1000),
             (LoopingCall(self._end_delays), DELAYS_LOOK_S),
@@ -58,11 +69,11 @@ class Housekeeping:
 
     def start(self) -> None:
         """Start all timers."""
-        member = self._member
-        self._last_look_ms = member.monotonic_ms()
-        self._ages = Ages(member.tree.zxid, self._last_look_ms, 0 if member.backend.standalone else SKEW_MS)
+        self._last_look_ms = self._state.monotonic_ms()
+        self._ages = Ages(self._state.tree.zxid, self._last_look_ms, 0 if self._backend.standalone else SKEW_MS)
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
+        self._look_at_tree()
 
     def stop(self) -> None:
         """Stop those that run."""
@@ -73,8 +84,8 @@ class Housekeeping:
             self._ending.cancel()
 
     def _end_silent_sessions(self) -> None:
-        member = self._member
-        now_ms = member.monotonic_ms()
+        state = self._state
+        now_ms = state.monotonic_ms()
         gap_ms = now_ms - self._last_look_ms
         self._last_look_ms = now_ms
         if gap_ms > 2 * self._look_ms:
@@ -83,23 +94,26 @@ class Housekeeping:
                 "process stalled for {gap_ms} ms (CPU starvation, swap or VM pause); session timeouts were reset",
                 gap_ms=gap_ms,
             )
-            member.sessions.grant_all(now_ms)
-        elif member.ends_sessions:
+            if self._backend.standalone:
+                state.sessions.grant_all(now_ms)
+            else:
+                state.sessions.postpone_all(now_ms)
+        elif self._availability.ends_sessions:
             self._ending = self._reactor.callLater(HEARING_S, self._after_hearing, now_ms)
         else:
-            member.sessions.pass_over()
+            state.sessions.pass_over()
 
     def _after_hearing(self, now_ms: int) -> None:
         """End the sessions that were silent at `now_ms` and were not heard since."""
-        member = self._member
-        late_ms = member.monotonic_ms() - now_ms - HEARING_S * 1000
-        if not member.ends_sessions or late_ms > self._look_ms:
+        state = self._state
+        late_ms = state.monotonic_ms() - now_ms - HEARING_S * 1000
+        if not self._availability.ends_sessions or late_ms > self._look_ms:
             return  # in the latter case it was paused meanwhile, and has not heard them yet: the next look sees
-        time_ms, term = wall_ms(), member.backend.term
-        ended = member.sessions.due(now_ms, EXPIRIES_PER_LOOK)
+        time_ms, term = wall_ms(), self._backend.term
+        ended = state.sessions.due(now_ms, EXPIRIES_PER_LOOK)
         commands = [expire_session(time_ms, live.session_id, live.attach, term) for live in ended]
-        if commands and not member.propose_ends(commands):
-            member.sessions.reopen(ended)
+        if commands and not self._backend.propose_ahead_of_reads(commands):
+            state.sessions.reopen(ended)
             return
         for live in ended:
             if live.connection is not None:
@@ -107,40 +121,44 @@ class Housekeeping:
 
     def _end_delays(self) -> None:
         """Every member looks at what a lock-delay keeps, so that whoever leads next knows since when."""
-        member = self._member
-        over = self._delays.over(member.tree, member.monotonic_ms(), SWEEPS_PER_ROUND)
-        if member.ends_sessions:
+        over = self._delays.over(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
+        if self._availability.ends_sessions:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
         """Every member samples, so that the next leader knows the age of each TTL node without trusting a clock."""
-        member, ages = self._member, self._ages
-        now_ms = member.monotonic_ms()
-        ages.sample(member.tree.zxid, now_ms)
-        aged = ages.newest_older_than(member.config.history.retention_ms, now_ms)
-        member.tree.history.aged_revision = max(aged, ages.recovered_zxid) if member.backend.standalone else aged
+        state = self._state
+        ages = self._ages
+        now_ms = state.monotonic_ms()
+        ages.sample(state.tree.zxid, now_ms)
+        aged = ages.newest_older_than(state.config.history.retention_ms, now_ms)
+        state.tree.history.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
 
     def _sweep(self) -> None:
-        member = self._member
-        if member.ends_sessions:
-            is_older = partial(self._ages.is_older, member.monotonic_ms(), wall_ms())
-            self._propose_sweeps(sweep_candidates(member.tree, is_older, SWEEPS_PER_ROUND))
+        if self._availability.ends_sessions:
+            is_older = partial(self._ages.is_older, self._state.monotonic_ms(), wall_ms())
+            self._propose_sweeps(sweep_candidates(self._state.tree, is_older, SWEEPS_PER_ROUND))
 
     def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> None:
         """Have these nodes deleted, as many as the log takes for now."""
         time_ms = wall_ms()
         for path, mzxid, pzxid in candidates:
-            if not self._member.propose(sweep_node(time_ms, path, mzxid, pzxid)):
+            if not self._backend.propose([sweep_node(time_ms, path, mzxid, pzxid)]):
                 return
 
+    def _look_at_tree(self) -> None:
+        if not self._state.is_worker:  # its parent warns
+            self.tree_monitor.look()
+
     def _close_silent_connections(self) -> None:
-        member = self._member
-        member.complaints.end_period()
-        member.report_limits()
-        for connection in member.admission.overstayed(member.monotonic_ms()):
+        state = self._state
+        state.complaints.end_period()
+        self._limiter.report()
+        self._look_at_tree()
+        for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:
                 connection.abort()  # it was told to go, and does not take what was left to tell
             else:
-                limit_ms = member.limits.handshake_timeout_ms
+                limit_ms = state.limits.handshake_timeout_ms
                 why = f"sent no connect request within {limit_ms} ms (limits.handshake_timeout_ms)"
-                member.cut_off(connection, why, "handshake_timeout_ms")
+                self._limiter.cut_off(connection, why, "handshake_timeout_ms")

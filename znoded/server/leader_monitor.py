@@ -1,14 +1,17 @@
 """Sends clients away from a member that has no leader or has stalled, so that they look for another one.
 
-Without a leader, those that are content to read what the member knows may stay.
+Without a leader, those that are content to read what the member knows may stay for as long as `Leases` keeps them.
 """
 
 from __future__ import annotations
 
 from twisted.logger import Logger
 
-from znoded.server.connection import ClientConnection, State
-from znoded.server.member_state import MemberState
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import State
+from znoded.server.leases import Leases
+from znoded.server.state import ServerState
 
 log = Logger()
 
@@ -16,69 +19,60 @@ log = Logger()
 #: have ended.
 LEADERLESS_TICKS = 1.5
 LEADERLESS_ELECTIONS = 2
-#: A client is sent away sooner, when the leader has been silent for this part of its session's timeout: there may be
-#: one elsewhere that counts, and the client needs the rest of the time to get there.
-LEADERLESS_TIMEOUT_SHARE = 0.5
 
 
 class LeaderMonitor:
     """Keeps `is_cut_off` of a member up to date; `look` has to be called regularly."""
 
-    def __init__(self, member: MemberState) -> None:
-        self._member = member
-        self._leaderless_since_ms: int | None = member.monotonic_ms()
+    def __init__(self, state: ServerState, availability: Availability, backend: Backend, leases: Leases) -> None:
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._leases = leases
+        self._leaderless_since_ms: int | None = state.monotonic_ms()
         self._stall = ""
 
     def start(self) -> None:
         """The member begins to serve: the time that its recovery took does not count."""
-        self._leaderless_since_ms = self._member.monotonic_ms()
+        self._leaderless_since_ms = self._state.monotonic_ms()
 
     def look(self, now_ms: int) -> None:
         """A leader that is heard and cannot be told anything is as good as none: no write or read gets anywhere."""
-        member = self._member
+        state = self._state
         self._look_for_stall()
-        if member.backend.reaches_leader:
+        # In a reconnect storm, confirmations wait behind many commands.
+        is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= state.config.cell.election_ms
+        if self._backend.reaches_leader and is_answered:
             self._leaderless_since_ms = None
-            if member.is_cut_off:
-                member.is_cut_off = False
-                member.abort_clients(lambda connection: connection.is_read_only)
+            if self._availability.is_cut_off:
+                self._availability.is_cut_off = False
+                state.admission.abort(lambda connection: connection.is_read_only)
             return
         if self._leaderless_since_ms is None:
             self._leaderless_since_ms = now_ms
-        patience_ms = max(
-            LEADERLESS_TICKS * member.config.tick_ms, LEADERLESS_ELECTIONS * member.config.cell.election_ms
-        )
-        if not member.is_cut_off and now_ms - self._leaderless_since_ms > patience_ms:
-            member.is_cut_off = True
+        patience_ms = max(LEADERLESS_TICKS * state.config.tick_ms, LEADERLESS_ELECTIONS * state.config.cell.election_ms)
+        if not self._availability.is_cut_off and now_ms - self._leaderless_since_ms > patience_ms:
+            self._availability.is_cut_off = True
             log.warn(
                 "no leader for {ms} ms (quorum lost or network partition); closing client connections{of_cell}",
                 ms=now_ms - self._leaderless_since_ms,
                 of_cell=self._of_cell,
             )
-            member.abort_clients(lambda connection: not connection.is_serializable or connection.state is State.OPENING)
-        if member.is_cut_off:
-            # Those that are content with what is known here stay; but not for longer than their sessions do elsewhere.
-            leaderless_ms = now_ms - self._leaderless_since_ms
-            member.abort_clients(lambda each: each.live is not None and leaderless_ms > each.live.timeout_ms)
-        else:
-            member.abort_clients(self._risks_its_session)
+            state.admission.abort(
+                lambda connection: not connection.is_serializable or connection.state is State.OPENING
+            )
 
     def _look_for_stall(self) -> None:
         """A stalled member would answer pings and miss events: a lock's next owner would never learn of it."""
-        before, self._stall = self._stall, self._member.backend.stall
+        before, self._stall = self._stall, self._backend.stall
         if self._stall:
             if not before:
                 log.error("Closing client connections{of_cell}: {stall}", of_cell=self._of_cell, stall=self._stall)
-            self._member.abort_clients(lambda connection: connection.state in (State.OPENING, State.OPEN))
+            self._state.admission.abort(lambda connection: connection.state in (State.OPENING, State.OPEN))
         elif before:
-            kind = "proxy" if self._member.config.is_proxy else "member"
+            kind = "proxy" if self._state.config.is_proxy else "member"
             log.info("This {kind} has caught up and serves clients{of_cell} again", kind=kind, of_cell=self._of_cell)
 
     @property
     def _of_cell(self) -> str:
-        return f" of cell {self._member.cell_name}" if self._member.cell_name else ""
-
-    def _risks_its_session(self, connection: ClientConnection) -> bool:
-        if connection.live is None or connection.is_serializable:
-            return False
-        return self._member.backend.leader_silent_ms > LEADERLESS_TIMEOUT_SHARE * connection.live.timeout_ms
+        return f" of cell {self._state.cell_name}" if self._state.cell_name else ""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
@@ -15,6 +15,7 @@ from znoded.config import ClientConfig
 from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, listen_all
 from znoded.net.polling import SocketPoller
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls import ReloadingContext
 from znoded.net.tls_transport import TlsFactory
 from znoded.server.connection import ClientConnection, Host
@@ -25,11 +26,11 @@ class ClientFactory(ServerFactory):
 
     noisy = False
 
-    def __init__(self, member: Host) -> None:
-        self._member = member
+    def __init__(self, server: Host) -> None:
+        self._server = server
 
     def buildProtocol(self, addr: IAddress | None) -> ClientConnection:
-        connection = ClientConnection(self._member)
+        connection = ClientConnection(self._server)
         connection.factory = self
         return connection
 
@@ -42,7 +43,7 @@ def label_of(kind: str, endpoint: str) -> str:
 class Ports:
     """Opens the client ports of a process that has them to itself. With workers, subclasses take its place."""
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
 
     async def open(
@@ -61,39 +62,71 @@ class Ports:
 
 
 class Listeners:
-    """The listening ports of one member."""
+    """The listening ports of one process."""
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Reactor, ports: Ports | None = None) -> None:
         self._reactor = reactor
-        self.ports = Ports(reactor)
+        self._ports = ports or Ports(reactor)
         self._plain: list[Listener] = []
         self._tls: list[Listener] = []
+        self._opening: Callable[[], Coroutine[Any, Any, None]] | None = None
+        self._is_withheld = False
 
-    def open(self, config: ClientConfig, member: Host, poller: SocketPoller) -> Deferred[None]:
+    def open(
+        self,
+        config: ClientConfig,
+        server: Host,
+        poller: SocketPoller,
+        is_word: Callable[[bytes], bool],
+        answer_probe: Callable[[bytes], bytes],
+    ) -> Deferred[None]:
         """Listen on every endpoint of the configuration. Fails with CannotListenError or TlsFilesError."""
         balancers = Balancers(
             self._reactor,
             "client.proxy_protocol_from",
             config.proxy_protocol_from,
-            member.limits.handshake_timeout_ms,
-            lambda: member.admission.room,
-            lambda first_bytes: member.words.is_word(first_bytes),
+            server.limits.handshake_timeout_ms,
+            lambda: server.admission.room,
+            is_word,
         )
-        return Deferred.fromCoroutine(self._open(config, ClientFactory(member), poller, balancers))
+        self._opening = partial(self._open, config, ClientFactory(server), poller, balancers, answer_probe)
+        return succeed(None) if self._is_withheld else self.resume()
+
+    def withhold(self) -> Deferred[list[None]]:
+        """Leave the ports to another process until `resume`, also if `open` is called meanwhile."""
+        self._is_withheld = True
+        return self.close()
+
+    def resume(self) -> Deferred[None]:
+        """The end of `withhold`. Fails as `open` does."""
+        self._is_withheld = False
+        return Deferred.fromCoroutine(self._opening()) if self._opening else succeed(None)
 
     async def _open(
-        self, config: ClientConfig, factory: ClientFactory, poller: SocketPoller, balancers: Balancers
+        self,
+        config: ClientConfig,
+        factory: ClientFactory,
+        poller: SocketPoller,
+        balancers: Balancers,
+        answer_probe: Callable[[bytes], bytes],
     ) -> None:
         tls = config.tls
         secure = (
-            partial(TlsFactory, ReloadingContext(settings_of(tls)), factory, self._reactor, framed=True)
+            partial(
+                TlsFactory,
+                ReloadingContext(settings_of(tls)),
+                factory,
+                self._reactor,
+                framed=True,
+                answer_plain=answer_probe,
+            )
             if tls
             else None
         )
         plain = secure(accepts_plain=True) if secure and tls and tls.port_unification else factory
-        self._plain = await self.ports.open("plain", config.listen, plain, poller, balancers)
+        self._plain = await self._ports.open("plain", config.listen, plain, poller, balancers)
         if secure:
-            self._tls = await self.ports.open("tls", config.tls_listen, secure(), poller, balancers)
+            self._tls = await self._ports.open("tls", config.tls_listen, secure(), poller, balancers)
 
     @property
     def plain_addresses(self) -> list[IAddress]:

@@ -8,7 +8,7 @@ end when the member is cut off or its state replaced. The way of a socket's byte
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
@@ -17,10 +17,12 @@ from znoded.jute.frames import frame
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ConnectRequest, ConnectResponse
-from znoded.server.connection import WRITES, ClientConnection
-from znoded.server.front_end import FrontEnd
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import Availability
+from znoded.server.connection import WRITES, ClientConnection, Host
 from znoded.server.local_transport import LocalTransport
 from znoded.server.pipeline import REQUEST, REQUEST_HEADER_BYTES
+from znoded.server.state import ServerState
 from znoded.tree.commands import TXN
 
 TICK_S = 0.5
@@ -63,17 +65,21 @@ class LocalConnection(ClientConnection):
     __slots__ = ()
     is_own = True
 
-    def __init__(self, member: FrontEnd) -> None:
-        super().__init__(member)
+    def __init__(self, server: Host) -> None:
+        super().__init__(server)
         self.writes = WRITES | {TXN}
 
 
 class LocalSession:
     """Writes in one session after another, each as long as the member keeps it open."""
 
-    def __init__(self, member: FrontEnd, reactor: Any, patience_ms: int) -> None:
+    def __init__(
+        self, state: ServerState, availability: Availability, server: Host, reactor: Reactor, patience_ms: int
+    ) -> None:
         """`patience_ms`: how long a write may take before whoever asked for it is told that nobody knows."""
-        self._member = member
+        self._state = state
+        self._availability = availability
+        self._server = server
         self._reactor = reactor
         self._patience_ms = patience_ms
         self._transport: LocalTransport | None = None
@@ -103,7 +109,7 @@ class LocalSession:
         if len(self._waiting) >= WAITING_WRITES or self._waiting_bytes + len(record) > WAITING_BYTES:
             raise Busy(f"{len(self._waiting)} writes of {self._waiting_bytes} bytes are already pending")
         done: Deferred[Written] = Deferred()
-        deadline_ms = self._member.monotonic_ms() + self._patience_ms
+        deadline_ms = self._state.monotonic_ms() + self._patience_ms
         self._waiting.append(_Write(record, identities, op, deadline_ms, done))
         self._waiting_bytes += len(record)
         self._send()
@@ -117,7 +123,7 @@ class LocalSession:
             self._connect()
         elif self._is_open:
             self._transport.send(REQUEST.pack(REQUEST_HEADER_BYTES, PING_XID, Op.PING))
-        now_ms = self._member.monotonic_ms()
+        now_ms = self._state.monotonic_ms()
         while self._waiting and self._waiting[0].deadline_ms <= now_ms:
             overdue = self._take()
             overdue.done.errback(NotWritten())
@@ -126,12 +132,12 @@ class LocalSession:
                 sent.done.errback(OutcomeUnknown())
 
     def _connect(self) -> None:
-        if self._member.turns_clients_away or not self._member.serving:
+        if self._availability.turns_clients_away or not self._availability.serving:
             return
         self._transport = LocalTransport(self._reactor, self._received, self._lost, self._send)
-        connection = LocalConnection(self._member)
+        connection = LocalConnection(self._server)
         self._transport.connect(connection)
-        request = ConnectRequest(0, 0, self._member.config.session_timeout_max_ms, 0, bytes(16), False)
+        request = ConnectRequest(0, 0, self._state.config.session_timeout_max_ms, 0, bytes(16), False)
         self._transport.send(frame(request.encode()))
 
     def _received(self, payload: bytes) -> None:

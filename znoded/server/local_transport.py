@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from znoded.jute.frames import FrameSplitter
+from znoded.net.reactor_types import Reactor
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -22,7 +23,7 @@ class LocalTransport:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         received: Callable[[bytes], None],
         lost: Callable[[], None],
         resumed: Callable[[], None],

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Any
 
+from znoded.net.reactor_types import Reactor
+from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
 from znoded.server.connection import OPENING, ClientConnection
-from znoded.server.member_state import MemberState
+from znoded.server.limiter import Limiter
+from znoded.server.state import ServerState
+from znoded.tree.proposals import new_session
 
 #: New sessions that may be on their way through the log. An attach waits behind no more than these.
 PROPOSED_MOST = 1024
@@ -15,13 +20,40 @@ PROPOSED_MOST = 1024
 STORM_SESSIONS_PER_SECOND = 250
 STEP_S = 0.02
 
+#: Proposes a new session with an attach and a timeout in ms. False, and nothing done, if the log takes none or
+#: `limits.sessions` is reached. The third argument gets the id before the command is applied. At a proxy that is later,
+#: and again after a change of its upstream: the last id counts, and 0 says that the session was refused after all.
+OpenSession = Callable[[int, int, Callable[[int], None]], bool]
+
+
+def propose_session(
+    state: ServerState, backend: Backend, attach: int, timeout_ms: int, assigned: Callable[[int], None]
+) -> bool:
+    """With its first two arguments, the `OpenSession` of a member."""
+    if len(state.sessions) >= state.limits.sessions:
+        return False
+    session_id = state.next_session_id()
+    if not backend.propose([new_session(wall_ms(), session_id, attach, timeout_ms, None)]):
+        return False
+    assigned(session_id)
+    return True
+
 
 class NewSessions:
     """Opens sessions in the order of their requests."""
 
-    def __init__(self, member: MemberState, reactor: Any, propose: Callable[[ClientConnection, int], None]) -> None:
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        reactor: Reactor,
+        propose: Callable[[ClientConnection, int], None],
+    ) -> None:
         """`propose(connection, timeout_ms)` hands a session to the log, or closes the connection."""
-        self._member = member
+        self._state = state
+        self._availability = availability
+        self._limiter = limiter
         self._reactor = reactor
         self._propose = propose
         self._waiting: OrderedDict[ClientConnection, int] = OrderedDict()  # with the timeout in ms
@@ -35,12 +67,11 @@ class NewSessions:
 
     def ask(self, connection: ClientConnection, timeout_ms: int) -> None:
         """Open a session for this connection, now or when its turn comes."""
-        member = self._member
-        if not (self._waiting or member.has_storm or len(self.proposed) >= PROPOSED_MOST):
+        if not (self._waiting or self._availability.has_storm or len(self.proposed) >= PROPOSED_MOST):
             self._open(connection, timeout_ms)
-        elif len(self._waiting) >= member.limits.new_sessions_waiting:
+        elif len(self._waiting) >= self._state.limits.new_sessions_waiting:
             why = f"{len(self._waiting)} clients already wait for a new session (limits.new_sessions_waiting)"
-            member.cut_off(connection, why, "new_sessions_waiting")
+            self._limiter.cut_off(connection, why, "new_sessions_waiting")
         else:
             connection.state = OPENING
             self._waiting[connection] = timeout_ms
@@ -57,7 +88,7 @@ class NewSessions:
         if not self._waiting:
             return None
         connection, _ = self._waiting.popitem()
-        self._member.cut_off(connection, "it waited for a new session while limits.connections was reached")
+        self._limiter.cut_off(connection, "it waited for a new session while limits.connections was reached")
         return connection
 
     def _open(self, connection: ClientConnection, timeout_ms: int) -> None:
@@ -72,15 +103,14 @@ class NewSessions:
 
     def _step(self, since_s: float) -> None:
         self._is_stepping = False
-        member = self._member
         count = min(len(self._waiting), PROPOSED_MOST - len(self.proposed))
-        if member.has_storm:
+        if self._availability.has_storm:
             count = min(count, round((self._reactor.seconds() - since_s) * STORM_SESSIONS_PER_SECOND))
         for _ in range(count):
             connection, timeout_ms = self._waiting.popitem(last=False)
             if connection.has_ended:
                 continue
-            if member.is_draining or member.turns_clients_away or connection.client_has_closed:
+            if self._availability.is_draining or self._availability.turns_clients_away or connection.client_has_closed:
                 connection.abort()
             else:
                 self._open(connection, timeout_ms)

@@ -17,19 +17,25 @@ from twisted.logger import Logger
 from znoded.access import auth, logins
 from znoded.access.sasl import SaslFailure
 from znoded.jute.errors import ErrorCode
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
 from znoded.net.wall_clock import wall_ms
 from znoded.server.answers import Answer, Answers
-from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, WRITES, ClientConnection
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
+from znoded.server.fair_scheduler import TURN_S, FairScheduler
+from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
-from znoded.server.member_state import MemberState
-from znoded.server.read_gate import HELD_BYTES_LIMIT
+from znoded.server.leases import Leases
+from znoded.server.limiter import Limiter
+from znoded.server.read_gate import HELD_BYTES_LIMIT, ReadGate
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
+from znoded.server.request_rules import GRANTED_ONCE, HELD, Admit
 from znoded.server.resumes import Resumes
-from znoded.server.throttle import GRANTED_ONCE, HELD, Admit, Throttle
-from znoded.server.turns import TURN_S
+from znoded.server.state import ServerState
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
 from znoded.tree.znode import STAT_BYTES
@@ -41,41 +47,32 @@ REQUEST_HEADER_BYTES = 8
 #: The least that a read of one path has: the header, the length of the path, the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
 EXISTS = int(Op.EXISTS)
+PING = int(Op.PING)
 SYNC = int(Op.SYNC)
-NODE_READS = frozenset((int(Op.GET_DATA), EXISTS))
+NODE_READS = ops_with(Trait.NODE_READ)
 #: A request up to this many times the limit is still read to its end, so that its error can be answered; a larger one
 #: ends the connection, as Kazoo's own tests ask for 2 MiB at the default limit.
 OVERSIZED_FRAMES_READ = 2
 
 #: Clients do not report an error of these to the application, so an oversized one closes the connection.
-ERRORS_IGNORED = frozenset(map(int, (Op.SET_WATCHES, Op.SET_WATCHES2, Op.AUTH)))
+ERRORS_IGNORED = ops_with(Trait.ERRORS_IGNORED)
+LOGINS = ops_with(Trait.LOGIN)
 
 #: All that change something: `WRITES`, and the one whose command its leader makes.
-CHANGES = WRITES | {int(Op.RECONFIG)}
+CHANGES = ops_with(Trait.WRITE | Trait.DECIDED)
 
 #: What waits, in a cell, until it is known that nothing newer was committed elsewhere. `sync` does always.
-GATED = frozenset(
-    int(op)
-    for op in (
-        Op.EXISTS, Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN, Op.GET_CHILDREN2, Op.SYNC, Op.MULTI_READ,
-        Op.GET_EPHEMERALS, Op.GET_ALL_CHILDREN_NUMBER,
-    )
-)  # fmt: skip
+GATED = ops_with(Trait.GATED)
 NOTHING: frozenset[int] = frozenset()
 #: What a member that is cut off from the others cannot do.
 NOT_READ_ONLY = CHANGES | {SYNC}
 
-#: What does not stand behind a write, but waits until it is answered. What waits behind a write is answered in one go
-#: with it: several of the reads that take long would take too long. Who asks is looked at then: so nobody becomes
-#: another by an auth meanwhile.
-WAITS_ALONE = frozenset(
-    map(int, (Op.GET_ALL_CHILDREN_NUMBER, Op.MULTI_READ, Op.SET_WATCHES, Op.SET_WATCHES2, Op.AUTH, Op.SASL))
-)
+WAITS_ALONE = ops_with(Trait.WAITS_ALONE)
 #: What clients send after a reconnect, and may take long. A pass that has taken `PASS_S` leaves them for later.
-RESTORING = frozenset(map(int, (Op.SET_WATCHES, Op.SET_WATCHES2, Op.SASL)))
+RESTORING = ops_with(Trait.RESTORING)
 PASS_S = 0.02
 #: Reads whose answers may be large, with the path in front.
-LARGE_READS = frozenset(map(int, (Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN, Op.GET_CHILDREN2, Op.GET_EPHEMERALS)))
+LARGE_READS = ops_with(Trait.LARGE)
 
 #: What a place in a connection's queue holds: sends the answer to a request of this xid and record.
 Send = Callable[[ClientConnection, int, bytes], None]
@@ -84,26 +81,42 @@ Send = Callable[[ClientConnection, int, bytes], None]
 class Pipeline:
     """Serves the requests of all connections of one member."""
 
-    def __init__(self, member: MemberState, handshake: Handshake, resumes: Resumes) -> None:
-        self._member = member
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        backend: Backend,
+        flusher: Flusher,
+        scheduler: FairScheduler,
+        leases: Leases,
+        gate: ReadGate | None,
+        handshake: Handshake,
+        resumes: Resumes,
+        answers: Answers,
+        admit: Admit,
+        is_guarded: bool,
+    ) -> None:
+        """`admit` sees each request first: of a tree with tenants, or of any tree if `is_guarded`."""
+        self._state = state
+        self._availability = availability
+        self._limiter = limiter
+        self._backend = backend
+        self._flusher = flusher
+        self._scheduler = scheduler
+        self._leases = leases
+        self._gate = gate
         self._handshake = handshake
         self._resumes = resumes
-        self._tree = member.tree
-        self._stats = member.stats
+        self._tree = state.tree
+        self._stats = state.stats
         self._other_reads = 0  # answered in this pass, and not on the fast path
-        self._outstanding_limit = member.limits.outstanding_per_connection
-        self._outstanding_bytes_limit = member.limits.outstanding_bytes_per_connection
-        self.limit_frames(member.limits.frame_bytes)
-        #: Sees each request of a tree with tenants first.
-        self.admit: Admit = Throttle(member, self.serve).admit
-        self._is_guarded = False
-        #: `serve`, for what a transport has just read. A worker puts a step before it.
-        self.serve_received: Callable[[Sequence[tuple[ClientConnection, bytes]]], None] = self.serve
-        self._senders = {op: self._sender_of(answer) for op, answer in Answers(member).by_op.items()}
-
-    def guard_with(self, admit: Admit) -> None:
-        """Put this in the place of `admit`, and call it even if the tree has no tenants."""
-        self.admit, self._is_guarded = admit, True
+        self._outstanding_limit = state.limits.outstanding_per_connection
+        self._outstanding_bytes_limit = state.limits.outstanding_bytes_per_connection
+        self.limit_frames(state.limits.frame_bytes)
+        self._admit = admit
+        self._is_guarded = is_guarded
+        self._senders = {op: self._sender_of(answer) for op, answer in answers.by_op.items()}
 
     def limit_frames(self, frame_bytes: int) -> None:
         """Take requests up to this size."""
@@ -122,19 +135,21 @@ class Pipeline:
         """
         started = time.monotonic()
         heard_ms = int(started * 1000)
-        member = self._member
-        takes_writes = member.backend.writable
-        propose = member.backend.propose
-        now_ms = room = room_bytes = share = share_bytes = 0  # looked up for the first write: most often there is none
+        self._leases.enforce()
+        note_heard = self._state.sessions.heard.add
+        takes_writes = self._backend.writable
+        propose = self._backend.propose
+        now_ms = room = room_bytes = 0  # looked up for the first write: most often there is none
+        shares: tuple[int, int] | None = None  # looked up when there is no room
         own_room, own_room_bytes = self._outstanding_limit, self._outstanding_bytes_limit
         nodes = self._tree.nodes
         acls = self._tree.acls
-        tenants, admit = self._tree.tenants, self.admit
+        tenants, admit = self._tree.tenants, self._admit
         has_rules = tenants is not None or self._is_guarded
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
         zxid = self._tree.zxid
         frame_limit = self._frame_bytes
-        gate = member.gate
+        gate = self._gate
         gated = NOTHING if gate is None or confirmed else GATED
         unpack = REQUEST.unpack_from
         unpack_int = INT.unpack_from
@@ -152,6 +167,12 @@ class Pipeline:
                         propose(commands)
                         commands = []
                     data = self._to_serve(connection, data)
+                live = connection.live
+                if gated and live is not None and heard_ms - live.heard_ms > live.timeout_ms >> 1 and data and gate:
+                    # A lease does not cover so long a silence: the leader may be expiring the session.
+                    gate.hold(connection, data)
+                    self._state.sessions.touch(live, heard_ms)
+                    continue
                 append = connection.out.append
                 pending = connection.pending
                 # Without the required login nothing takes a fast path, and `_answer` refuses it.
@@ -193,8 +214,7 @@ class Pipeline:
                         if head_prefix is None:
                             if not now_ms:
                                 now_ms = wall_ms()
-                                room, room_bytes = member.room_for_writes()
-                                share, share_bytes = member.share_of_writes()
+                                room, room_bytes = self._limiter.room_for_writes()
                             head_prefix = pack_prefix(now_ms, connection.session_id, connection.attach)
                         connection.sequence = sequence = connection.sequence + 1
                         identities = connection.identities_record
@@ -207,14 +227,16 @@ class Pipeline:
                             connection.largest_write_bytes = length
                         room -= 1
                         room_bytes -= length
-                        if (
-                            len(pending) >= own_room
-                            or connection.waiting_bytes >= own_room_bytes
-                            or (room <= 0 and len(pending) >= share)
-                            or (room_bytes <= 0 and connection.waiting_bytes >= share_bytes)
-                        ):
+                        if len(pending) >= own_room or connection.waiting_bytes >= own_room_bytes:
                             may_stall = True
                             break
+                        if room <= 0 or room_bytes <= 0:
+                            share, share_bytes = shares = shares or self._limiter.share_of_writes()
+                            if (room <= 0 and len(pending) >= share) or (
+                                room_bytes <= 0 and connection.waiting_bytes >= share_bytes
+                            ):
+                                may_stall = True
+                                break
                         continue
                     # Who is content with serializable reads waits only for a sync, which is refused if it is read-only.
                     if (
@@ -224,8 +246,9 @@ class Pipeline:
                     ):
                         gate.hold(connection, data[position:])
                         position = end
-                        if connection.live is not None:
-                            connection.live.heard_ms = heard_ms  # heard, although it is not served yet
+                        if live is not None:
+                            live.heard_ms = heard_ms  # heard, although it is not served yet
+                            note_heard(live.session_id)
                         break
                     if pending and op in WAITS_ALONE:
                         connection.waits_for_writes = True
@@ -238,8 +261,8 @@ class Pipeline:
                         if (
                             node is not None
                             and path not in acls
-                            and not data[frame_end - 1]
                             and unpack_int(data, position + 12)[0] == length - PATH_READ_BYTES
+                            and (not data[frame_end - 1] or self._try_watch(connection, path))
                         ):
                             if op == EXISTS:
                                 node = node[-STAT_BYTES:]
@@ -250,6 +273,9 @@ class Pipeline:
                             position = frame_end
                             if made_bytes < OUTPUT_SLICE_BYTES:
                                 continue
+                    elif op == PING and node_reads and not pending and connection.listener is None:
+                        connection.put(pack(REPLY_HEADER_BYTES, PING_XID, zxid, 0))
+                        position = frame_end
                     if position != frame_end:
                         if op in RESTORING and len(received) > 1 and time.monotonic() - started > PASS_S:
                             requests -= 1
@@ -267,7 +293,7 @@ class Pipeline:
                             writes, node_reads = connection.writes, NODE_READS
                         pending = connection.pending
                         if connection.state is OPEN and time.monotonic() - turn_began > TURN_S:
-                            member.turns.wait(connection)
+                            self._scheduler.wait(connection)
                     connection.out_bytes += made_bytes
                     made_bytes = 0
                     if connection.out_bytes > OUTPUT_SLICE_BYTES:
@@ -280,9 +306,9 @@ class Pipeline:
                     connection.last_op = op
                     connection.last_xid = xid
                     connection.stats.packets_received += requests
-                    live = connection.live
                     if live is not None:
                         live.heard_ms = heard_ms  # any request keeps the session alive
+                        note_heard(live.session_id)
                 if position != end:
                     if commands:
                         propose(commands)
@@ -301,17 +327,25 @@ class Pipeline:
         if to_settle:
             self._settle(to_settle, started, held_s)
 
+    def _try_watch(self, connection: ClientConnection, path: bytes) -> bool:
+        """Set the watch of a read on the fast path. False, and nothing done, if `Answers` might refuse it."""
+        if not self._limiter.has_room_for_watch(connection, path):
+            return False
+        self._state.watches.add_data(path, connection)
+        return True
+
     def _to_serve(self, connection: ClientConnection, data: bytes) -> bytes:
         """The part of `data` that is requests to be served now, with what was kept in front of it."""
         if connection.kept is not None:
             if connection.only_hears:
                 connection.hear(data)
                 if connection.live is not None:
-                    connection.live.heard_ms = self._member.monotonic_ms()
+                    self._state.sessions.touch(connection.live, self._state.monotonic_ms())
                 return b""
             data = connection.joined(data)
             if connection.waits_at_gate and connection.live is not None:
-                connection.live.heard_ms = self._member.monotonic_ms()  # it may wait for longer than its timeout
+                # It may wait for longer than its timeout.
+                self._state.sessions.touch(connection.live, self._state.monotonic_ms())
             if not data and len(connection.kept or b"") > self.kept_bytes_limit:
                 connection.stop_reading()
         if connection.state is NEW and data:
@@ -332,7 +366,7 @@ class Pipeline:
         if REQUEST_HEADER_BYTES <= length <= self._frame_bytes:
             connection.keep(rest, 4 + length)
         elif length < REQUEST_HEADER_BYTES:
-            self._member.cut_off(connection, f"sent a frame of {length} bytes, which cannot hold a request header")
+            self._limiter.cut_off(connection, f"sent a frame of {length} bytes, which cannot hold a request header")
         else:
             self._oversized(connection, rest, length)
 
@@ -340,14 +374,14 @@ class Pipeline:
         """A frame above the limit: read past it and answer with an error, if it is a request at all and not absurd."""
         why = f"sent a frame of {length} bytes, and limits.frame_bytes allows {self._frame_bytes}"
         if length > self._frame_bytes * OVERSIZED_FRAMES_READ:
-            self._member.cut_off(connection, why, "frame_bytes")
+            self._limiter.cut_off(connection, why, "frame_bytes")
             return
         if len(rest) < REQUEST.size:
             connection.keep(rest, REQUEST.size)
             return
         _, xid, op = REQUEST.unpack_from(rest)
         if op in ERRORS_IGNORED or not (op in CHANGES or op in self._senders or op == Op.SASL):
-            self._member.cut_off(connection, why, "frame_bytes")
+            self._limiter.cut_off(connection, why, "frame_bytes")
             return
         missing_bytes = 4 + length - len(rest)
         if missing_bytes > 0:
@@ -384,13 +418,13 @@ class Pipeline:
         """A frame above the limit came to its end: answer it."""
         connection.stats.packets_received += 1
         self._stats.packets_received += 1
-        self._member.limit_hit("frame_bytes", connection.host, "a request is refused")
+        self._limiter.hit("frame_bytes", connection.host, "a request is refused")
         self.refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
         send = self._senders.get(op)
-        if not connection.is_logged_in and op not in (Op.AUTH, Op.SASL):
-            self._refuse_login(connection, xid, logins.what_is_required(self._member.config.auth))
+        if not connection.is_logged_in and op not in LOGINS:
+            self._refuse_login(connection, xid, logins.what_is_required(self._state.config.auth))
         elif send is not None and not (op == SYNC and connection.is_read_only):
             self._other_reads += op in GATED and not connection.pending
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
@@ -407,7 +441,7 @@ class Pipeline:
             self.refuse(connection, xid, ErrorCode.NOT_READ_ONLY)
         elif op in CHANGES and not connection.owns_session:
             connection.abort()  # its session has moved on to another member
-        elif op == Op.RECONFIG and self._member.backend.writable:
+        elif op == Op.RECONFIG and self._backend.writable:
             self._reconfig(connection, xid, record)
         elif op in CHANGES or op in connection.writes:  # of the member's own sessions, a TXN is one
             self._decline_write(connection, xid)
@@ -454,7 +488,7 @@ class Pipeline:
 
     def _decline_write(self, connection: ClientConnection, xid: int) -> None:
         """The log does not take it."""
-        if self._member.serving:
+        if self._availability.serving:
             # The disk is full. No code stands for that; this one is known to every client and ends none's connection.
             self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
         else:
@@ -472,13 +506,13 @@ class Pipeline:
             if send is None:
                 break
             if connection.is_blocked and not despite_block:
-                self._member.flusher.lagging[connection.session_id] = connection
+                self._flusher.lagging[connection.session_id] = connection
                 return
             pending.popleft()
             send(connection, xid, record)
             if connection.out_bytes > OUTPUT_SLICE_BYTES:
                 connection.flush()
-        self._member.flusher.lagging.pop(connection.session_id, None)
+        self._flusher.lagging.pop(connection.session_id, None)
 
     # ---- who is asking
 
@@ -488,11 +522,11 @@ class Pipeline:
             request = AuthRequest.decode(Reader(record))
             if request.scheme == auth.ENSEMBLE and not self._is_own_ensemble(connection, request):
                 return
-            gained = auth.authenticate(request, connection.host, self._member.config.auth)
+            gained = auth.authenticate(request, connection.host, self._state.config.auth, self._state.token_dir)
             self._require_room(connection, gained)
         except (JuteError, auth.AuthFailed) as error:
             self._stats.auth_failures += 1
-            self._member.complaints.add(connection.host, connection.port, f"authentication failed: {error}")
+            self._state.complaints.add(connection.host, connection.port, f"authentication failed: {error}")
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
             return
         connection.add_identities(gained)
@@ -503,33 +537,33 @@ class Pipeline:
 
     def _refuse_login(self, connection: ClientConnection, xid: int, why: str) -> None:
         self._stats.auth_failures += 1
-        self._member.complaints.add(connection.host, connection.port, why)
+        self._state.complaints.add(connection.host, connection.port, why)
         self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
 
     def _require_room(self, connection: ClientConnection, gained: tuple[Identity, ...]) -> None:
         try:
-            auth.require_room(connection.identities, gained, self._member.limits.identity_bytes_per_connection)
+            auth.require_room(connection.identities, gained, self._state.limits.identity_bytes_per_connection)
         except auth.AuthFailed:
-            self._member.limit_hits["identity_bytes_per_connection"] += 1
+            self._limiter.hits["identity_bytes_per_connection"] += 1
             raise
 
     def _is_own_ensemble(self, connection: ClientConnection, request: AuthRequest) -> bool:
         """A client of another ensemble is disconnected: AuthFailed would keep it from trying its other servers."""
-        result = auth.check_ensemble(request, self._member.config.auth)
+        result = auth.check_ensemble(request, self._state.config.auth)
         self._stats.ensemble_checks[result] += 1
         if result == "fail":
-            self._member.cut_off(connection, "it named an ensemble that is not in auth.ensemble_names")
+            self._limiter.cut_off(connection, "it named an ensemble that is not in auth.ensemble_names")
         return result != "fail"
 
     def _sasl(self, connection: ClientConnection, xid: int, record: bytes) -> None:
         try:
             token = SaslRequest.decode(Reader(record)).token
-            answer = auth.sasl_step(connection, token or b"", self._member.config.auth)
+            answer = auth.sasl_step(connection, token or b"", self._state.config.auth)
         except (JuteError, SaslFailure) as error:
             self._stats.auth_failures += 1
-            self._member.complaints.add(connection.host, connection.port, f"SASL authentication failed: {error}")
+            self._state.complaints.add(connection.host, connection.port, f"SASL authentication failed: {error}")
             no_token = encode_buffer(None)  # the one error that has a body (protocol facts 13)
-            is_required = "sasl" in self._member.config.auth.require
+            is_required = "sasl" in self._state.config.auth.require
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
             return
@@ -545,21 +579,21 @@ class Pipeline:
         head = HEAD.pack(
             now_ms, connection.session_id, connection.attach, connection.sequence, Op.RECONFIG, len(identities)
         )
-        self._member.backend.propose_change(head + identities + record)
+        self._backend.propose_change(head + identities + record)
 
     def _close_session(self, connection: ClientConnection, xid: int) -> None:
         if connection.is_read_only:
             self._in_turn(connection, xid, _send_last, reply_frame(xid, self._tree.zxid, ErrorCode.OK))
             return
         live = connection.live
-        if live is None or not connection.owns_session or not self._member.backend.writable:
+        if live is None or not connection.owns_session or not self._backend.writable:
             self._decline_write(connection, xid)
             return
         live.closing = True
         connection.waiting().append((xid, None, time.monotonic()))
         now_ms = int(time.time() * 1000)
         connection.sequence += 1
-        self._member.backend.propose(
+        self._backend.propose(
             [HEAD.pack(now_ms, connection.session_id, connection.attach, connection.sequence, Op.CLOSE_SESSION, 0)]
         )
 

@@ -10,11 +10,9 @@ Since a crowd is recognised here, its coming and leaving are told from here too.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
-from znoded.server.connection import ClientConnection
-
-Received = Sequence[tuple[ClientConnection, bytes]]
+from znoded.server.connection import Received
 
 #: So many different connections within so long are a crowd, for as long again.
 CROWD_CONNECTIONS = 24
@@ -27,7 +25,7 @@ REST_S = 0.00015
 CROWD_LEFT_S = 0.1
 
 
-class Moderation:
+class ReadCoalescer:
     """Stands between the poller and the pipeline of one member."""
 
     def __init__(

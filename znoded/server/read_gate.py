@@ -9,11 +9,11 @@ leader is told whom this member heard before it confirms anything.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import Any
+from collections.abc import Callable
 
+from znoded.net.reactor_types import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
-from znoded.zab_raft.replica.coalescing import Crowd, DelayTimer
+from znoded.zab_raft.replica.coalescing import BatchWindow, DelayTimer
 
 #: How long to wait, without a leader, before it is asked for again.
 RETRY_S = 0.05
@@ -31,15 +31,15 @@ class ReadGate:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         serve: Callable[[list[tuple[ClientConnection, bytes]], bool, float], None],
         confirm: Callable[[Callable[[bool], None]], None],
-        report: Callable[[Iterable[ClientConnection]], None],
+        report: Callable[[], None],
         delays: bool,
     ) -> None:
         """`confirm(then)` calls `then(True)` when all that was committed before is applied, `then(False)` if never.
 
-        `serve` is the pipeline's. `report` tells the leader that these were heard. Unless `delays` are on, no round
+        `serve` is the pipeline's. `report` tells the leader who was heard. Unless `delays` are on, no round
         waits for more readers.
         """
         self.delay = DelayTimer(reactor.seconds)
@@ -48,7 +48,7 @@ class ReadGate:
         self._report = report
         self._reactor = reactor
         self._serve = serve
-        self._readers = Crowd(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, self.ask)
+        self._readers = BatchWindow(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, self.ask)
         self._collecting: list[ClientConnection] = []
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []
@@ -76,13 +76,9 @@ class ReadGate:
         if has_come:
             self._asked = [(connection, len(connection.kept or b"")) for connection in self._collecting]
             self._asked_since_s = self._collecting_since_s
-            self._report(self._collecting)
+            self._report()
             self._collecting = []
             self.confirm(self._answered)
-
-    def report_again(self) -> None:
-        """Tell the leader once more for whom it is asked: the question is repeated, and the report may be lost."""
-        self._report([connection for connection, _ in self._asked if connection.state is OPEN])
 
     def _answered(self, is_confirmed: bool) -> None:
         if not is_confirmed:

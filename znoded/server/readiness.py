@@ -7,15 +7,17 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from znoded.net.reactor_types import Reactor
+
 #: The answer comes before a probe gives up, which Kubernetes does after 1 s unless it is told otherwise.
-PATIENCE_S = 0.75
+PROBE_TIMEOUT_S = 0.75
 
 
 class Readiness:
     """One read is under way at most, however many probes wait for it."""
 
     def __init__(
-        self, reactor: Any, confirm: Callable[[Callable[[bool], None]], None], missing: Callable[[], str]
+        self, reactor: Reactor, confirm: Callable[[Callable[[bool], None]], None], missing: Callable[[], str]
     ) -> None:
         """`confirm` is that of a `ReadGate`; `missing()` says what a read that it does not confirm waits for."""
         self._reactor = reactor
@@ -25,9 +27,9 @@ class Readiness:
         self._waiting: list[tuple[Deferred[str], Any]] = []
 
     def look(self) -> Deferred[str]:
-        """Fires within `PATIENCE_S`, with what is missing; empty if a read was confirmed."""
+        """Fires within `PROBE_TIMEOUT_S`, with what is missing; empty if a read was confirmed."""
         answer: Deferred[str] = Deferred()
-        self._waiting.append((answer, self._reactor.callLater(PATIENCE_S, self._give_up, answer)))
+        self._waiting.append((answer, self._reactor.callLater(PROBE_TIMEOUT_S, self._give_up, answer)))
         if not self._is_asking:
             self._is_asking = True
             self._confirm(self._answered)

@@ -12,15 +12,19 @@ pings that long after an event was sent has read past the event, unless it reads
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import Level
+from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
 from znoded.tree.receipts import receipts_command
+from znoded.tree.tree import Tree
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
-    from znoded.tree.tree import Tree
 
 #: The slowest reader that is allowed for takes this long for a frame.
 FRAME_MS = 10
@@ -84,39 +88,37 @@ class Listener:
         return received
 
 
-class Host(Protocol):
-    """What receipts use of the member."""
-
-    tree: Tree
-    serving: bool
-
-    def monotonic_ms(self) -> int: ...
-
-    def propose(self, command: bytes) -> bool: ...
-
-
 class Receipts:
     """Proposes the receipts of one member's connections, so that every member knows them."""
 
-    def __init__(self, member: Host, reactor: Any) -> None:
-        self._member = member
+    def __init__(
+        self,
+        tree: Tree,
+        monotonic_ms: Callable[[], int],
+        availability: Availability,
+        backend: Backend,
+        reactor: Reactor,
+    ) -> None:
+        self._tree = tree
+        self._monotonic_ms = monotonic_ms
+        self._availability = availability
+        self._backend = backend
         self._reactor = reactor
         self._collected: dict[int, int] = {}
 
     def pinged(self, connection: ClientConnection, listener: Listener) -> None:
         """A ping of this connection is about to be answered."""
-        member, live = self._member, connection.live
+        live = connection.live
         if live is None or not connection.owns_session:
             return
-        sent_zxid = None if connection.is_blocked or member.tree.migration is not None else member.tree.zxid
-        if zxid := listener.pinged(member.monotonic_ms(), live.timeout_ms, connection.stats.packets_sent, sent_zxid):
+        sent_zxid = None if connection.is_blocked or self._tree.migration is not None else self._tree.zxid
+        if zxid := listener.pinged(self._monotonic_ms(), live.timeout_ms, connection.stats.packets_sent, sent_zxid):
             if not self._collected:
                 self._reactor.callLater(BATCH_S, self._propose)
             self._collected[live.session_id] = zxid
 
     def _propose(self) -> None:
         """A receipt that the log does not take is dropped: its events are then repeated, not lost."""
-        member = self._member
         collected, self._collected = self._collected, {}
-        if member.serving and member.tree.level >= Level.ONE_ENGINE and member.tree.migration is None:
-            member.propose(receipts_command(wall_ms(), collected))
+        if self._availability.serving and self._tree.level >= Level.ONE_ENGINE and self._tree.migration is None:
+            self._backend.propose([receipts_command(wall_ms(), collected)])

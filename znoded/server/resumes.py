@@ -6,16 +6,19 @@ log. Every process applies every attach, so those that get no clients themselves
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from twisted.logger import Logger
 
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection
-from znoded.server.member_state import MemberState
-from znoded.server.session_reports import SessionReports, report_interval_ms
+from znoded.server.fair_scheduler import FairScheduler
+from znoded.server.leases import Leases
+from znoded.server.session_reports import report_interval_ms
 from znoded.server.sessions import LiveSession
+from znoded.server.state import ServerState
 
 #: A storm is so many resumes that wait here, or so many sessions attached in the cluster within `STORM_WINDOW_S`.
 STORM_WAITING = 100
@@ -31,16 +34,19 @@ log = Logger()
 
 
 class Resumes:
-    """The resumes of one front end. Keeps `MemberState.has_storm` up to date."""
+    """The resumes of one front end. Keeps `Availability.has_storm` up to date."""
 
-    def __init__(self, member: MemberState, reactor: Any, reports: SessionReports) -> None:
-        self._member = member
+    def __init__(
+        self, state: ServerState, availability: Availability, scheduler: FairScheduler, leases: Leases, reactor: Reactor
+    ) -> None:
+        self._state = state
+        self._availability = availability
+        self._scheduler = scheduler
+        self._leases = leases
         self._reactor = reactor
-        self._reports = reports
         #: Those that showed their session's password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
         self._deferred: list[ClientConnection] = []
-        self._unreported: list[LiveSession] = []
         self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
         self._is_sending = self._is_looking = False
         self._window_ends_s = self._storm_ends_s = 0.0
@@ -52,9 +58,8 @@ class Resumes:
 
     def heard(self, connection: ClientConnection, live: LiveSession) -> None:
         """A client showed the password of this session. The leader learns of it before the attach is committed."""
-        live.heard_ms = self._member.monotonic_ms()
+        self._state.sessions.touch(live, self._state.monotonic_ms())
         self._waiting[connection] = live
-        self._unreported.append(live)
         self._send_soon()
         self._look_later()
         if len(self._waiting) >= STORM_WAITING:
@@ -71,15 +76,15 @@ class Resumes:
 
     def defer(self, connection: ClientConnection) -> None:
         """Serve a request that restores a session's watches or login in a later iteration: pings go first."""
-        self._member.turns.wait(connection)
+        self._scheduler.wait(connection)
         self._deferred.append(connection)
         if connection.live is not None:
-            connection.live.heard_ms = self._member.monotonic_ms()
+            self._state.sessions.touch(connection.live, self._state.monotonic_ms())
         self._look_later()
 
     def attached(self, session_id: int) -> None:
         """An attach was applied, wherever its client is. One client that reconnects in a loop is no storm."""
-        if not self._member.serving:
+        if not self._availability.serving:
             return  # the log is replayed
         now_s = self._reactor.seconds()
         if now_s >= self._window_ends_s:
@@ -89,14 +94,13 @@ class Resumes:
             self._storm()
 
     def _storm(self) -> None:
-        member = self._member
         self._storm_ends_s = self._reactor.seconds() + STORM_WINDOW_S
-        if member.has_storm:
+        if self._availability.has_storm:
             return
-        member.has_storm = True
+        self._availability.has_storm = True
         self.storm_count += 1
         self._look_later()
-        if member.complaints.allows("storm"):
+        if self._state.complaints.allows("storm"):
             log.info("reconnect storm: many clients resume their sessions; new sessions and bulk writes are delayed")
 
     def _send_soon(self) -> None:
@@ -106,37 +110,31 @@ class Resumes:
 
     def _send(self) -> None:
         self._is_sending = False
-        unreported, self._unreported = self._unreported, []
         unconfirmed, self._unconfirmed = self._unconfirmed, {}
-        self._report(unreported)
+        if self._availability.serving:
+            self._leases.report()
         for confirm, waiting in unconfirmed.items():
             confirm(partial(_tell, waiting))
-
-    def _report(self, sessions: Collection[LiveSession]) -> None:
-        if sessions and self._member.serving:
-            self._reports.report_now([live.session_id for live in sessions])
 
     def _look_later(self) -> None:
         if not self._is_looking:
             self._is_looking = True
-            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._member.config.tick_ms) / 1000), self._look)
+            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
 
     def _look(self) -> None:
         """A client that waits for this process sends no ping, or none is read. The wait must not cost its session."""
         self._is_looking = False
-        member = self._member
         self._deferred = [connection for connection in self._deferred if connection.in_line]
         heard = [live for connection, live in self._waiting.items() if not connection.has_ended]
         heard += [each.live for each in self._deferred if each.live is not None and not each.has_ended]
-        now_ms = member.monotonic_ms()
+        now_ms = self._state.monotonic_ms()
         for live in heard:
-            live.heard_ms = now_ms
-        self._report(heard)
+            self._state.sessions.touch(live, now_ms)
         if len(self._waiting) >= STORM_WAITING:
             self._storm()
         elif self._reactor.seconds() >= self._storm_ends_s:
-            member.has_storm = False
-        if self._waiting or self._deferred or member.has_storm:
+            self._availability.has_storm = False
+        if self._waiting or self._deferred or self._availability.has_storm:
             self._look_later()
 
 

@@ -18,7 +18,7 @@ class LiveSession:
 
     __slots__ = (
         "address", "address_attach", "address_term", "attach", "attach_asked", "bucket_ms", "closing", "connection",
-        "former", "heard_ms", "session_id", "timeout_ms",
+        "former", "heard_ms", "session_id", "silence_slot_ms", "timeout_ms",
     )  # fmt: skip
 
     def __init__(self, session_id: int, timeout_ms: int, heard_ms: int, attach: int) -> None:
@@ -31,6 +31,7 @@ class LiveSession:
         self.former: ClientConnection | None = None  # one that reads on, although another member has the session
         self.closing = False
         self.bucket_ms = 0  # the one bucket whose entry for this session counts
+        self.silence_slot_ms = 0  # the same for the `SilenceTimer`
         # For the log: its client's address as of an attach, and the term whose leader was told.
         self.address, self.address_attach, self.address_term = "", 0, 0
 
@@ -38,8 +39,8 @@ class LiveSession:
 class SessionTracker:
     """Expires silent sessions. Times are milliseconds of a monotonic clock and come in as arguments.
 
-    A session ends at the first tick boundary strictly after its timeout, as ZooKeeper rounds it. A touch only moves
-    `heard_ms`; a session is put into its next bucket when its old one comes due, so a touch costs one assignment.
+    A session ends at the first tick boundary strictly after its timeout, as ZooKeeper rounds it. A session is put into
+    its next bucket when its old one comes due, so a touch moves no bucket.
     """
 
     def __init__(self, tick_ms: int, now_ms: int) -> None:
@@ -47,8 +48,11 @@ class SessionTracker:
         self._sessions: dict[int, LiveSession] = {}
         #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
         self.get = self._sessions.get
+        #: The ids of those that this process heard and has not reported to the leader.
+        self.heard: set[int] = set()
         self._buckets: dict[int, list[LiveSession]] = {}
         self._keeps_buckets = True
+        self._postponed_ms = 0
         self._next_bucket_ms = self._boundary_after(now_ms)
         self._overdue: list[LiveSession] = []
         #: How many ended because this member decided so.
@@ -67,6 +71,11 @@ class SessionTracker:
         self._put(live, now_ms)
         return live
 
+    def touch(self, live: LiveSession, now_ms: int) -> None:
+        """This process heard the session's client."""
+        live.heard_ms = now_ms
+        self.heard.add(live.session_id)
+
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
         """A client came back for its session, with a timeout negotiated anew."""
         live.heard_ms = now_ms
@@ -77,6 +86,7 @@ class SessionTracker:
 
     def remove(self, session_id: int) -> LiveSession | None:
         """Forget a session that ended; its entry in a bucket is dropped when that comes due."""
+        self.heard.discard(session_id)
         return self._sessions.pop(session_id, None)
 
     def forget_all(self) -> None:
@@ -94,7 +104,7 @@ class SessionTracker:
             if live.closing or self._sessions.get(live.session_id) is not live:
                 continue
             if self._deadline_ms(live) > now_ms:
-                self._put(live, live.heard_ms)
+                self._put(live, self._silent_since_ms(live))
                 continue
             live.closing = True
             ended.append(live)
@@ -123,9 +133,13 @@ class SessionTracker:
             self._overdue.append(live)
 
     def grant_all(self, now_ms: int) -> None:
-        """Give every session its full timeout again, as after a pause of this process."""
+        """Give every session its full timeout again, as if it had just been heard."""
         for live in self._sessions.values():
             live.heard_ms = now_ms
+
+    def postpone_all(self, now_ms: int) -> None:
+        """End no session here for a full timeout. None counts as heard: another process may be counting its silence."""
+        self._postponed_ms = now_ms
 
     def expiry_buckets(self) -> dict[int, list[int]]:
         """Deadline in ms to the ids that end then, for the word `dump`."""
@@ -138,7 +152,10 @@ class SessionTracker:
         return (time_ms // self._tick_ms + 1) * self._tick_ms
 
     def _deadline_ms(self, live: LiveSession) -> int:
-        return self._boundary_after(live.heard_ms + live.timeout_ms)
+        return self._boundary_after(self._silent_since_ms(live) + live.timeout_ms)
+
+    def _silent_since_ms(self, live: LiveSession) -> int:
+        return max(live.heard_ms, self._postponed_ms)
 
     def _put(self, live: LiveSession, silent_since_ms: int) -> None:
         if not self._keeps_buckets:

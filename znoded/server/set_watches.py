@@ -8,9 +8,12 @@ from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.records import SetWatches2Request
+from znoded.server.backend import Backend
+from znoded.server.limiter import Limiter
+from znoded.server.moved_watches import end_clients, has_left, missed_arrivals
 from znoded.server.receipts import Listener
 from znoded.server.replies import notification_frame
-from znoded.server.tenant_moves import end_clients, has_left, missed_arrivals
+from znoded.server.state import ServerState
 from znoded.tree.acl import Identity
 from znoded.tree.moves.state import tenant_of
 from znoded.tree.pulse import paced
@@ -20,7 +23,6 @@ from znoded.watches.catch_up import Change, NodeZxids, catch_up
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
-    from znoded.server.member_state import MemberState
 
 #: Who has seen no more than this is told that everything has changed.
 BEFORE_ALL_ZXID = -1
@@ -81,16 +83,18 @@ def _is_hidden(tree: Tree, path: bytes) -> bool:
     return bool(tree.moves.hidden) and tenant_of(path) in tree.moves.hidden
 
 
-def set_watches(member: MemberState, connection: ClientConnection, request: SetWatches2Request) -> ErrorCode:
+def set_watches(
+    state: ServerState, limiter: Limiter, backend: Backend, connection: ClientConnection, request: SetWatches2Request
+) -> ErrorCode:
     """Set the watches of a setWatches or setWatches2, and queue what was missed; the error to answer with."""
     given = (request.data, request.exist, request.child, request.persistent, request.persistent_recursive)
     lists = [paths for paths in given if paths is not None]
     if len(lists) < len(given):
         return ErrorCode.MARSHALLING_ERROR
-    tree = member.tree
+    tree = state.tree
     left = (has_left(tree, path, request.relative_zxid) for paths in lists for path in paced(paths, tree.pulse))
     if tree.moves.by_name and tree.migration is None and any(left):
-        end_clients(member, [connection])
+        end_clients(backend, [connection])
         return ErrorCode.SESSION_EXPIRED
     if tree.tenants is not None:
         # A watch that the roles forbid is dropped, whatever is at its path. One in a tenant that is arriving waits.
@@ -102,16 +106,16 @@ def set_watches(member: MemberState, connection: ClientConnection, request: SetW
             )
             for paths in lists
         ]
-    if not member.may_watch(connection, chain.from_iterable(lists), are_restored=True):
+    if not limiter.may_watch(connection, chain.from_iterable(lists), are_restored=True):
         # Clients ignore the error of a setWatches, and would wait for events that never come.
-        member.cut_off(connection, "its setWatches was refused")
+        limiter.cut_off(connection, "its setWatches was refused")
         return ErrorCode.QUOTA_EXCEEDED
     data, exist, child, persistent, recursive = lists
     has_seen_lost_state = tree.jumps.precedes_loss(request.relative_zxid)
     missed = catch_up(
-        member.watches,
+        state.watches,
         connection,
-        TreeAsSeen(member.tree, connection.identities),
+        TreeAsSeen(state.tree, connection.identities),
         BEFORE_ALL_ZXID if has_seen_lost_state else request.relative_zxid,
         data=data,
         exist=exist,

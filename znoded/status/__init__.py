@@ -1,1 +1,1 @@
-"""Typed figures of a member. The four-letter words, admin commands and Prometheus metrics are made from them."""
+"""The four-letter words, ZooKeeper's admin commands, and the export of metrics to Prometheus."""

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-
-from cryptography import x509
+from datetime import datetime
 
 from znoded.access.tls import settings_of
 from znoded.config import Config
-from znoded.net.key_stores import Password, is_binary_store, load_store
+from znoded.input_files import read_pem_or_der
+from znoded.metrics.metric import PARENT, Metric, gauge
+from znoded.net.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
 from znoded.net.listen import certificate_files
-from znoded.status.figures import Figure, Gauge
 
 
 class CertificateExpiry:
@@ -19,44 +19,51 @@ class CertificateExpiry:
 
     def __init__(self, config: Config) -> None:
         self._files = list(dict.fromkeys(_configured(config)))
-        self._read: dict[str, tuple[tuple[int, int, int], int]] = {}
+        self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
 
-    def figures(self) -> Iterator[Figure]:
+    def metrics(self) -> Iterator[Metric]:
         """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
         for use, path, password in self._files:
-            self._refresh(path, password, is_ca=use.endswith("_ca"))
-            if path in self._read:
-                yield Gauge(
+            is_ca = use.endswith("_ca")
+            self._refresh(path, password, is_ca=is_ca)
+            if (path, is_ca) in self._read:
+                yield gauge(
                     "certificate_expiry_timestamp_seconds",
-                    self._read[path][1],
-                    "When a certificate file expires, in seconds since 1970",
-                    {"use": use, "file": os.fsencode(path).decode(errors="replace")},
+                    self._read[path, is_ca][1],
+                    "seconds since 1970",
+                    "When a certificate file expires",
+                    PARENT,
+                    use=use,
+                    file=os.fsencode(path).decode(errors="replace"),
                 )
 
     def _refresh(self, path: str, password: Password, *, is_ca: bool) -> None:
         try:
             status = os.stat(path)
             version = (status.st_ino, status.st_mtime_ns, status.st_size)
-            if path in self._read and self._read[path][0] == version:
+            if (path, is_ca) in self._read and self._read[path, is_ca][0] == version:
                 return
-            if is_binary_store(path):
-                store = load_store(path, password.read())
-                certificates = store.certificates if is_ca else store.chain
-            else:
-                with open(path, "rb") as file:
-                    certificates = x509.load_pem_x509_certificates(file.read())
+            self._read[path, is_ca] = (version, int(_expiry(path, password, is_ca=is_ca).timestamp()))
         except (OSError, ValueError):
             return
-        # A chain fails with its first expired link. A CA file often holds the old CA beside its successor.
-        ends = [int(certificate.not_valid_after_utc.timestamp()) for certificate in certificates]
-        if ends:
-            self._read[path] = (version, max(ends) if is_ca else min(ends))
+
+
+def _expiry(path: str, password: Password, *, is_ca: bool) -> datetime:
+    """A chain fails with its first expired link. A file often holds the old CA or key beside its successor."""
+    if not is_binary_store(path):
+        certificates = list(pem_certificates(read_pem_or_der(path)))
+        chains = [[each] for each in certificates] if is_ca else [certificates]
+    elif is_ca:
+        chains = [[each] for each in load_trusted(path, password.read())]
+    else:
+        chains = [key.chain for key in load_keys(path, password.read())]
+    return max(min(each.not_valid_after_utc for each in chain) for chain in chains)
 
 
 def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:
     """What each certificate file is used for, its path, and its password if it is a store."""
     for name, table in config.tls_tables.items():
-        use, settings = "peer" if name == "cell" else name, settings_of(table)
+        use, settings = "peer" if name == "cluster" else name, settings_of(table)
         yield use, settings.certificate, settings.password
         if settings.ca is not None:
             yield f"{use}_ca", settings.ca, settings.ca_password

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from znoded.metrics.metric import monitor_values
 from znoded.net.wall_clock import wall_ms
 from znoded.status import reports
 from znoded.status.ensemble import Peer
-from znoded.status.figures import monitor_values
 from znoded.status.four_letter_words import OP_NAMES, Words
 from znoded.status.process import environment, version_text
-from znoded.status.server_view import READ_ONLY, ConnectionView, ServerView
+from znoded.status.server_status import READ_ONLY, ServerStatus
+from znoded.status.server_view import ConnectionView
 
 Answer = dict[str, object]
 #: ZooKeeper's value for a size that it has not measured.
@@ -73,33 +74,33 @@ def _configuration(words: Words) -> Answer:
 
 def _initial_configuration(words: Words) -> Answer:
     """The settings in effect and not the file, which may hold passwords. In an ensemble ZooKeeper answers null."""
-    is_standalone = words.server.ensemble() is None and not words.server.is_proxy
+    is_standalone = words.server.backend.ensemble() is None and not words.server.backend.is_proxy
     return {"initial_configuration": _text(words.render(b"conf")) if is_standalone else None}
 
 
-def _server_stats(server: ServerView) -> Answer:
-    stats = server.stats
-    figures = monitor_values(server.figures())
-    state_bytes, log_bytes = server.directory_bytes()
+def _server_stats(server: ServerStatus) -> Answer:
+    stats = server.clients.stats
+    metrics = monitor_values(server.metrics())
+    state_bytes, log_bytes = server.backend.directory_bytes()
     answer: Answer = {
         "version": version_text(),
         "read_only": server.mode == READ_ONLY,
         "server_stats": {
             "packets_sent": stats.packets_sent,
             "packets_received": stats.packets_received,
-            "fsync_threshold_exceed_count": figures.get("fsync_threshold_exceed_count", 0),
+            "fsync_threshold_exceed_count": metrics.get("fsync_threshold_exceed_count", 0),
             "client_response_stats": _sizes(NO_SIZES),
             "data_dir_size": state_bytes,
             "log_dir_size": log_bytes,
             "provider_null": False,
             "last_processed_zxid": server.zxid,
-            "outstanding_requests": server.outstanding,
+            "outstanding_requests": server.backend.outstanding,
             "server_state": server.mode,
             "avg_latency": round(stats.latency_avg_ms, 4),
             "max_latency": int(stats.latency_max_ms),
             "min_latency": int(stats.latency_min_ms),
-            "num_alive_client_connections": len(server.connections()),
-            "auth_failed_count": figures.get("auth_failed_count", 0),
+            "num_alive_client_connections": len(server.clients.connections()),
+            "auth_failed_count": metrics.get("auth_failed_count", 0),
             "non_mtlsremote_conn_count": 0,
             "non_mtlslocal_conn_count": 0,
             "uptime": server.uptime_ms,
@@ -107,8 +108,8 @@ def _server_stats(server: ServerView) -> Answer:
         "client_response": _sizes(NO_SIZES),
         "node_count": server.node_count,
     }
-    if server.proposal_sizes is not None:
-        answer["proposal_stats"] = _sizes(server.proposal_sizes)
+    if server.backend.proposal_sizes is not None:
+        answer["proposal_stats"] = _sizes(server.backend.proposal_sizes)
     return answer
 
 
@@ -117,18 +118,18 @@ def _sizes(sizes: tuple[int, int, int]) -> Answer:
 
 
 def _last_snapshot(words: Words) -> Answer:
-    zxid, time_s = words.server.last_checkpoint or (-1, -1)
+    zxid, time_s = words.server.backend.last_checkpoint or (-1, -1)
     return {"zxid": reports.long_hex(zxid).removeprefix("0x"), "timestamp": time_s}
 
 
 # ---- connections, sessions and watches
 
 
-def _connections(server: ServerView, describe: Callable[[ConnectionView], Answer]) -> Answer:
-    connections = server.connections()
+def _connections(server: ServerStatus, describe: Callable[[ConnectionView], Answer]) -> Answer:
+    connections = server.clients.connections()
     return {
-        "connections": [describe(each) for each in connections if not server.is_secure(each)],
-        "secure_connections": [describe(each) for each in connections if server.is_secure(each)],
+        "connections": [describe(each) for each in connections if not server.clients.is_secure(each)],
+        "secure_connections": [describe(each) for each in connections if server.clients.is_secure(each)],
     }
 
 
@@ -144,7 +145,7 @@ def _brief(connection: ConnectionView) -> Answer:
 
 
 def _detailed_connections(words: Words) -> Answer:
-    boot_ms = wall_ms() - words.server.monotonic_ms()
+    boot_ms = wall_ms() - words.server.state.monotonic_ms()
 
     def describe(connection: ConnectionView) -> Answer:
         live, stats = connection.live, connection.stats
@@ -169,13 +170,15 @@ def _detailed_connections(words: Words) -> Answer:
 def _dump(words: Words) -> Answer:
     server = words.server
     return {
-        "expiry_time_to_session_ids": {str(ms): ids for ms, ids in sorted(server.sessions.expiry_buckets().items())},
+        "expiry_time_to_session_ids": {
+            str(ms): ids for ms, ids in sorted(server.state.sessions.expiry_buckets().items())
+        },
         "session_id_to_ephemeral_paths": {str(owner): _shown(words, paths) for owner, paths in server.ephemerals()},
     }
 
 
 def _watch_summary(words: Words) -> Answer:
-    watches = words.server.watches
+    watches = words.server.clients.watches
     return {
         "num_connections": sum(1 for _ in watches.data_paths_by_watcher()),
         "num_paths": watches.data_path_count,
@@ -184,7 +187,7 @@ def _watch_summary(words: Words) -> Answer:
 
 
 def _watches(words: Words) -> Answer:
-    by_watcher = words.server.watches.data_paths_by_watcher()
+    by_watcher = words.server.clients.watches.data_paths_by_watcher()
     return {"session_id_to_watched_paths": {str(each.session_id): _shown(words, paths) for each, paths in by_watcher}}
 
 
@@ -193,7 +196,7 @@ def _shown(words: Words, paths: Iterable[bytes]) -> list[str]:
 
 
 def _watches_by_path(words: Words) -> Answer:
-    by_path = (pair for pair in words.server.watches.data_watchers_by_path() if words.server.is_public(pair[0]))
+    by_path = (pair for pair in words.server.clients.watches.data_watchers_by_path() if words.server.is_public(pair[0]))
     return {"path_to_session_ids": {_text(path): [each.session_id for each in watchers] for path, watchers in by_path}}
 
 
@@ -205,8 +208,8 @@ def _text(data: bytes) -> str:
 
 
 def _leader(words: Words) -> Answer:
-    ensemble = words.server.ensemble()
-    if ensemble is None and not words.server.is_proxy:
+    ensemble = words.server.backend.ensemble()
+    if ensemble is None and not words.server.backend.is_proxy:
         return {"error": "server is not initialized"}  # what a standalone ZooKeeper says
     leader, own = (ensemble.leader, ensemble.own) if ensemble else (None, None)
     return {
@@ -217,7 +220,7 @@ def _leader(words: Words) -> Answer:
 
 
 def _voting_view(words: Words) -> Answer:
-    ensemble = words.server.ensemble()
+    ensemble = words.server.backend.ensemble()
     return {
         "current_config": {
             str(peer.number): {
@@ -233,7 +236,7 @@ def _voting_view(words: Words) -> Answer:
 
 
 def _observers(words: Words) -> Answer:
-    ensemble = words.server.ensemble()
+    ensemble = words.server.backend.ensemble()
     synced = [peer for peer in (ensemble.peers if ensemble else ()) if peer.is_synced and not peer.is_voter]
     return {
         "synced_observers": len(synced),
@@ -245,7 +248,7 @@ def _observers(words: Words) -> Answer:
 
 def _zab_state(words: Words) -> Answer:
     server = words.server
-    ensemble = server.ensemble() if server.serving and server.has_leader else None
+    ensemble = server.backend.ensemble() if server.serving and server.has_leader else None
     if ensemble is None or ensemble.own is None:
         return {"voting": False, "zabstate": ""}
     own = ensemble.own
@@ -294,7 +297,7 @@ COMMANDS = (
     ),
     Command(("last_snapshot", "lsnp"), _last_snapshot),
     Command(("leader", "lead"), _leader),
-    Command(("monitor", "mntr"), lambda words: dict(monitor_values(words.server.figures())), "mntr"),
+    Command(("monitor", "mntr"), lambda words: dict(monitor_values(words.server.metrics())), "mntr"),
     Command(("observers", "obsr"), _observers),
     Command(("ruok",), lambda _words: {}, "ruok", has_lines=True),
     Command(

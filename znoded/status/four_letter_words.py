@@ -9,13 +9,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from znoded.config.values import EVERY_WORD
-from znoded.jute.ops import Op
+from znoded.jute.op_traits import OPS
+from znoded.metrics.metric import monitor_values
 from znoded.net.wall_clock import wall_ms
 from znoded.status import reports
-from znoded.status.figures import monitor_values
 from znoded.status.process import environment
 from znoded.status.reports import long_hex
-from znoded.status.server_view import READ_ONLY, ConnectionView, ServerView
+from znoded.status.server_status import READ_ONLY, ServerStatus
+from znoded.status.server_view import ConnectionView
 
 TRACE_MASK_BYTES = 8
 #: What telnet sends on its way out.
@@ -28,35 +29,7 @@ WITHOUT_QUORUM = frozenset(
 )
 
 #: Op to the name that `cons` gives it.
-OP_NAMES: Mapping[int, str] = {
-    Op.PING: "PING",
-    Op.CREATE_SESSION: "SESS",
-    Op.MULTI: "MULT",
-    Op.MULTI_READ: "MLTR",
-    Op.CREATE: "CREA",
-    Op.CREATE2: "CREA",
-    Op.CREATE_CONTAINER: "CREA",
-    Op.CREATE_TTL: "CREA",
-    Op.DELETE: "DELE",
-    Op.SET_DATA: "SETD",
-    Op.RECONFIG: "RECO",
-    Op.SET_ACL: "SETA",
-    Op.CLOSE_SESSION: "CLOS",
-    Op.SYNC: "SYNC",
-    Op.EXISTS: "EXIS",
-    Op.GET_DATA: "GETD",
-    Op.SET_WATCHES: "SETW",
-    Op.SET_WATCHES2: "STW2",
-    Op.ADD_WATCH: "ADDW",
-    Op.GET_ACL: "GETA",
-    Op.GET_CHILDREN: "GETC",
-    Op.GET_CHILDREN2: "GETC",
-    Op.GET_ALL_CHILDREN_NUMBER: "GETACN",
-    Op.CHECK_WATCHES: "CHKW",
-    Op.REMOVE_WATCHES: "REMW",
-    Op.WHO_AM_I: "HOMI",
-    Op.GET_EPHEMERALS: "GETE",
-}
+OP_NAMES: Mapping[int, str] = {op: name for op, (name, _) in OPS.items() if name}
 
 
 class Words:
@@ -65,11 +38,16 @@ class Words:
     `srvr` is always allowed, as in ZooKeeper: `zkServer.sh status` needs it.
     """
 
-    def __init__(self, server: ServerView, allow: Collection[str]) -> None:
+    def __init__(
+        self,
+        server: ServerStatus,
+        allow: Collection[str],
+        refresh: Callable[[bytes, Callable[[], None]], None] = lambda _word, then: then(),
+    ) -> None:
         self.server = server
         self.trace_mask = DEFAULT_TRACE_MASK
         #: Calls its second argument when `server` has what a word needs. That takes a while if there are workers.
-        self.refresh: Callable[[bytes, Callable[[], None]], None] = lambda _word, then: then()
+        self.refresh = refresh
         self.allow(allow)
         self._always: dict[bytes, Callable[[], str]] = {
             b"ruok": lambda: "imok",
@@ -146,11 +124,11 @@ class Words:
 
     def _stat(self) -> str:
         version, _, counts = self._srvr().partition("\n")
-        clients = "".join(f"{_connection_line(connection)})\n" for connection in self.server.connections())
+        clients = "".join(f"{_connection_line(connection)})\n" for connection in self.server.clients.connections())
         return f"{version}\nClients:\n{clients}\n{counts}"
 
     def _mntr(self) -> str:
-        return "".join(f"zk_{key}\t{value}\n" for key, value in monitor_values(self.server.figures()).items())
+        return "".join(f"zk_{key}\t{value}\n" for key, value in monitor_values(self.server.metrics()).items())
 
     def _conf(self) -> str:
         members = reports.membership(self.server)
@@ -163,7 +141,7 @@ class Words:
         return _lines(reports.directory_sizes(self.server), ": ")
 
     def _srst(self) -> str:
-        self.server.stats.reset()
+        self.server.clients.stats.reset()
         return "Server stats reset.\n"
 
     def _gtmk(self) -> str:
@@ -178,21 +156,21 @@ class Words:
     # ---- connections and sessions
 
     def _cons(self) -> str:
-        boot_ms = wall_ms() - self.server.monotonic_ms()
-        connections = self.server.connections()
+        boot_ms = wall_ms() - self.server.state.monotonic_ms()
+        connections = self.server.clients.connections()
         return "".join(f"{_connection_line(each)}{_session_part(each, boot_ms)})\n" for each in connections) + "\n"
 
     def _crst(self) -> str:
-        self.server.reset_connection_stats()
+        self.server.clients.reset_connection_stats()
         return "Connection stats reset.\n"
 
     def _dump(self) -> str:
         server = self.server
-        boot_ms = wall_ms() - server.monotonic_ms()
-        sessions = server.sessions.expiry_buckets()
+        boot_ms = wall_ms() - server.state.monotonic_ms()
+        sessions = server.state.sessions.expiry_buckets()
         deadline_of = {session_id: deadline_ms for deadline_ms, ids in sessions.items() for session_id in ids}
         connections: dict[int, list[str]] = {}
-        for connection in server.connections():
+        for connection in server.clients.connections():
             without_session_ms = connection.accepted_ms + server.config.limits.handshake_timeout_ms
             deadline_ms = deadline_of.get(connection.session_id, without_session_ms)
             line = f"ip: {_address(connection)} sessionId: {long_hex(connection.session_id)}"
@@ -217,18 +195,18 @@ class Words:
     # ---- watches
 
     def _wchs(self) -> str:
-        watches = self.server.watches
+        watches = self.server.clients.watches
         watchers = sum(1 for _ in watches.data_paths_by_watcher())
         paths = watches.data_path_count
         return f"{watchers} connections watching {paths} paths\nTotal watches:{watches.data_count}\n"
 
     def _wchc(self) -> str:
-        all_watched = self.server.watches.data_paths_by_watcher()
+        all_watched = self.server.clients.watches.data_paths_by_watcher()
         by_watcher = ((watcher, filter(self.server.is_public, paths)) for watcher, paths in all_watched)
         return "".join(f"{long_hex(watcher.session_id)}\n{_indented(paths)}" for watcher, paths in by_watcher) + "\n"
 
     def _wchp(self) -> str:
-        by_path = self.server.watches.data_watchers_by_path()
+        by_path = self.server.clients.watches.data_watchers_by_path()
         lines = (
             f"{_text(path)}\n" + "".join(f"\t{long_hex(watcher.session_id)}\n" for watcher in watchers)
             for path, watchers in by_path

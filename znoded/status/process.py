@@ -1,4 +1,4 @@
-"""Figures and facts of the process that runs a member."""
+"""Metrics and facts of the process that runs a member."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from datetime import UTC, datetime
 from functools import cache
 
 import znoded
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.garbage_collection import GarbageCollection
-from znoded.status.figures import Counter, Figure, Gauge
 
 #: The release of ZooKeeper whose protocol and texts these are: clients decide by it what they may ask.
 ZOOKEEPER_RELEASE = "3.9.5"
@@ -31,6 +31,11 @@ def version_text() -> str:
     build = hashlib.sha1(f"znoded {znoded.__version__}".encode(), usedforsecurity=False).hexdigest()
     built = datetime.fromtimestamp(os.path.getmtime(__file__), UTC)
     return f"{ZOOKEEPER_RELEASE}-{build}, built on {built:%Y-%m-%d %H:%M} UTC"
+
+
+def release_text() -> str:
+    """The part of `version_text` that is equal in all installations of this release."""
+    return version_text().partition(",")[0]
 
 
 def environment() -> dict[str, str]:
@@ -52,20 +57,22 @@ def environment() -> dict[str, str]:
     }
 
 
-def descriptor_figures() -> Iterator[Figure]:
+def descriptor_metrics() -> Iterator[Metric]:
     """Open files and their limit. The count is left out where it cannot be read, as when no descriptor is free."""
     with suppress(OSError):
-        yield Gauge("open_file_descriptor_count", len(os.listdir("/dev/fd")), "Open file descriptors")
-    yield Gauge("max_file_descriptor_count", resource.getrlimit(resource.RLIMIT_NOFILE)[0], "The limit of open files")
+        count = len(os.listdir("/dev/fd"))
+        yield gauge("open_file_descriptor_count", count, "descriptors", "Open files", PARENT)
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    yield gauge("max_file_descriptor_count", limit, "descriptors", "The limit of open files", PARENT)
 
 
-def garbage_figures(garbage: GarbageCollection) -> Iterator[Figure]:
+def garbage_metrics(garbage: GarbageCollection) -> Iterator[Metric]:
     """The pauses of the garbage collector."""
     for generation, pauses in enumerate(garbage.pauses):
         labels = {"generation": str(generation)}
-        yield Counter("gc_collections", pauses.count, "Garbage collections", labels)
-        yield Counter("gc_pause_seconds", pauses.total_s, "Time spent in garbage collections", labels)
-        yield Gauge("gc_longest_pause_seconds", pauses.longest_s, "The longest garbage collection", labels)
+        yield counter("gc_collections", pauses.count, "collections", "Garbage collections", PARENT, **labels)
+        yield counter("gc_pause_seconds", pauses.total_s, "seconds", "Time spent in the collector", PARENT, **labels)
+        yield gauge("gc_longest_pause_seconds", pauses.longest_s, "seconds", "The longest GC pause", PARENT, **labels)
 
 
 def _user_name() -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from znoded.status.process import version_text
-from znoded.status.server_view import READ_ONLY, ServerView
+from znoded.status.server_status import READ_ONLY, ServerStatus
 
 NOT_SERVING = "This ZooKeeper instance is not currently serving requests"
 NO_SERVER_ID = -1
@@ -11,16 +11,16 @@ NO_SERVER_ID = -1
 Values = dict[str, int | str]
 
 
-def serves_requests(server: ServerView) -> bool:
+def serves_requests(server: ServerStatus) -> bool:
     """Whether ZooKeeper would call itself serving: it has a leader, or read-only mode is configured and in effect."""
     if not server.serving:
         return False
     return server.config.words.read_only_mode if server.mode == READ_ONLY else server.has_leader
 
 
-def server_summary(server: ServerView) -> Values:
+def server_summary(server: ServerStatus) -> Values:
     """The lines of `srvr`."""
-    stats = server.stats
+    stats = server.clients.stats
     values: Values = {
         "Zookeeper version": version_text(),
         "Latency min/avg/max": (
@@ -28,22 +28,22 @@ def server_summary(server: ServerView) -> Values:
         ),
         "Received": stats.packets_received,
         "Sent": stats.packets_sent,
-        "Connections": len(server.connections()),
-        "Outstanding": server.outstanding,
+        "Connections": len(server.clients.connections()),
+        "Outstanding": server.backend.outstanding,
         "Zxid": long_hex(server.zxid),
         "Mode": server.mode,
         "Node count": server.node_count,
     }
-    if server.proposal_sizes is not None:
-        values["Proposal sizes last/min/max"] = "{}/{}/{}".format(*server.proposal_sizes)
+    if server.backend.proposal_sizes is not None:
+        values["Proposal sizes last/min/max"] = "{}/{}/{}".format(*server.backend.proposal_sizes)
     return values
 
 
-def configuration(server: ServerView) -> Values:
+def configuration(server: ServerStatus) -> Values:
     """The lines of `conf`, up to the membership."""
     config = server.config
-    state_path, log_path = server.directories
-    state_bytes, log_bytes = server.directory_bytes()
+    state_path, log_path = server.backend.directories
+    state_bytes, log_bytes = server.backend.directory_bytes()
     values: Values = {
         "clientPort": server.client_port,
         "secureClientPort": server.secure_client_port,
@@ -56,11 +56,11 @@ def configuration(server: ServerView) -> Values:
         "minSessionTimeout": config.session_timeout_min_ms,
         "maxSessionTimeout": config.session_timeout_max_ms,
         "clientPortListenBacklog": -1,
-        "serverId": NO_SERVER_ID if server.is_proxy else config.member,
+        "serverId": NO_SERVER_ID if server.backend.is_proxy else config.member,
     }
-    if server.is_proxy:
+    if server.backend.is_proxy:
         values |= {"peerType": 1, "proxy": "true"}
-    ensemble = server.ensemble()
+    ensemble = server.backend.ensemble()
     if ensemble is not None and ensemble.own is not None:
         # ZooKeeper's two limits both stand for how long a member may hear nothing of its leader.
         election_ticks = -(-config.cell.election_ms // config.tick_ms)
@@ -75,15 +75,15 @@ def configuration(server: ServerView) -> Values:
     return values
 
 
-def membership(server: ServerView) -> str:
+def membership(server: ServerStatus) -> str:
     """The `server.N` lines with which `conf` ends; empty for a standalone or removed member."""
-    ensemble = server.ensemble()
+    ensemble = server.backend.ensemble()
     return "" if ensemble is None or ensemble.own is None else ensemble.text
 
 
-def directory_sizes(server: ServerView) -> Values:
+def directory_sizes(server: ServerStatus) -> Values:
     """The lines of `dirs`."""
-    state_bytes, log_bytes = server.directory_bytes()
+    state_bytes, log_bytes = server.backend.directory_bytes()
     return {"datadir_size": state_bytes, "logdir_size": log_bytes}
 
 

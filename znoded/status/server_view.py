@@ -1,16 +1,16 @@
-"""What the words, commands and metrics ask of a server. Times are milliseconds of the monotonic clock."""
+"""The parts of a server as the words, commands and metrics read them. Times are ms of the monotonic clock."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sized
+from collections.abc import Iterable, Iterator, Sequence, Sized
 from typing import Any, Protocol
 
 from znoded.config import Config
-from znoded.net.histogram import Histogram
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import Metric
 from znoded.status.ensemble import Ensemble
-from znoded.status.figures import Figure
 from znoded.status.stats import RequestStats
-from znoded.watches.table import Watches
+from znoded.tree.tree import Tree
 
 
 class LiveView(Protocol):
@@ -70,53 +70,66 @@ class SessionsView(Protocol):
         """Deadline on the monotonic clock in ms to the ids of the sessions that end then."""
 
 
-#: The mode of a member that is cut off from the others.
-READ_ONLY = "read-only"
+class ConnectionsView(Protocol):
+    """The open connections of one process."""
+
+    def __len__(self) -> int: ...
+    def __iter__(self) -> Iterator[ConnectionView]: ...
 
 
-class ServerView(Protocol):
-    """What the words tell of the server."""
+class StateView(Protocol):
+    """The data of a server."""
 
     @property
     def config(self) -> Config: ...
     @property
-    def serving(self) -> bool:
-        """Whether it has started and is not stopping, with a quorum or without."""
+    def cell_name(self) -> str: ...
+    @property
+    def tree(self) -> Tree: ...
+    @property
+    def sessions(self) -> SessionsView: ...
+    def monotonic_ms(self) -> int: ...
+
+
+class AvailabilityView(Protocol):
+    """Whether a server may serve."""
 
     @property
-    def has_leader(self) -> bool:
-        """Whether it leads or keeps up with a leader, so that reads and writes get somewhere."""
+    def serving(self) -> bool: ...
+    @property
+    def is_read_only(self) -> bool: ...
+    @property
+    def turns_clients_away(self) -> bool: ...
+
+
+class ListenersView(Protocol):
+    """The addresses of the client ports."""
+
+    @property
+    def plain_addresses(self) -> Sequence[Any]: ...
+    @property
+    def tls_addresses(self) -> Sequence[Any]: ...
+
+
+class BackendView(Protocol):
+    """A member's replica or a proxy's upstream."""
 
     @property
     def mode(self) -> str:
-        """`standalone`, `leader`, `follower`, `observer` or `read-only`. A proxy says `observer`."""
+        """`standalone`, `leader`, `follower` or `observer`. A proxy says `observer`."""
 
     @property
     def is_proxy(self) -> bool:
         """Whether it is a proxy, which has no data directory, no member number and no ensemble."""
 
     @property
-    def zxid(self) -> int:
-        """That of the last change applied."""
+    def reaches_leader(self) -> bool:
+        """Whether it is standalone, leads, or keeps up with a leader."""
 
-    @property
-    def client_port(self) -> int:
-        """The first port that is listened on without TLS, -1 if there is none."""
-
-    @property
-    def secure_client_port(self) -> int:
-        """The first port that is listened on with TLS, -1 if there is none."""
-
-    @property
-    def uptime_ms(self) -> int: ...
-    @property
-    def stats(self) -> RequestStats: ...
     @property
     def outstanding(self) -> int:
-        """Requests received and not answered yet."""
+        """Writes received and not answered yet."""
 
-    @property
-    def node_count(self) -> int: ...
     @property
     def proposal_sizes(self) -> tuple[int, int, int] | None:
         """Bytes of the last, the smallest and the largest command; None unless it leads an ensemble."""
@@ -129,40 +142,20 @@ class ServerView(Protocol):
     def directories(self) -> tuple[str, str]:
         """Where the checkpoint and the log are."""
 
-    @property
-    def sessions(self) -> SessionsView: ...
-    @property
-    def watches(self) -> Watches[Any]:
-        """Each watcher is a ConnectionView."""
-
-    def monotonic_ms(self) -> int: ...
-    def connections(self) -> Collection[ConnectionView]: ...
-    def ephemerals(self) -> Iterable[tuple[int, Collection[bytes]]]:
-        """The id of each session that has ephemeral nodes, with their paths."""
-
-    def is_public(self, path: bytes) -> bool:
-        """Whether a path may be named to somebody who has not logged in."""
-
     def directory_bytes(self) -> tuple[int, int]:
         """Sizes on disk of the checkpoint and of the log."""
 
-    def is_secure(self, connection: Any) -> bool:
-        """Whether one of `connections` uses TLS."""
-
-    def figures(self) -> Iterable[Figure]:
-        """Everything that it measures; to be asked only while it is `serving`."""
-
     def ensemble(self) -> Ensemble | None:
-        """None for a standalone server or a proxy; to be asked only while it is `serving`."""
+        """None for a standalone server or a proxy; only while the server is serving."""
 
     def overview(self) -> dict[str, object]:
-        """What the web page shows of its back end."""
+        """What the web page shows of it."""
 
     def proxies(self) -> list[dict[str, object]]:
         """The proxies that it knows of, as `/proxies` lists them."""
 
     def histograms(self) -> dict[str, Histogram]:
-        """Those that the web page draws; to be asked only while it is `serving`."""
+        """Those that the web page draws; only while the server is serving."""
 
-    def reset_connection_stats(self) -> None:
-        """Zero the packet counts and latencies of every connection."""
+    def metrics(self) -> Iterable[Metric]:
+        """Only while the server is serving."""

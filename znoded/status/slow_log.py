@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.config import Config
-from znoded.net.histogram import Histogram
+from znoded.metrics.histogram import Histogram
+from znoded.net.reactor_types import Reactor
 from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 
@@ -51,7 +52,7 @@ def measured_requests(stats: ServerStats, config: Config) -> list[Measured]:
 class SlowLog:
     """`measured()` is called at each look, since a histogram may be replaced while the member starts."""
 
-    def __init__(self, reactor: Any, measured: Callable[[], Iterable[Measured]]) -> None:
+    def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[Measured]]) -> None:
         self._measured = measured
         self._seconds: Callable[[], float] = reactor.seconds
         self._quiet_until_s: dict[str, float] = {}

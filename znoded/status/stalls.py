@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
-from znoded.net.histogram import Histogram
-from znoded.status.figures import Counter, Durations, Figure
+from twisted.internet.interfaces import IDelayedCall
+
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import PARENT, Metric, counter, durations
+from znoded.net.reactor_types import Reactor
 
 INTERVAL_S = 0.1
 #: A timer that is later than this counts as a stall. It is one of the histogram's bounds.
@@ -16,10 +18,10 @@ STALL_S = 0.1
 class StallMonitor:
     """A long request, a garbage collection, swapping and CPU starvation all show here."""
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._delays = Histogram()
-        self._timer: Any = None
+        self._timer: IDelayedCall | None = None
 
     def start(self) -> None:
         """Begin to measure."""
@@ -35,7 +37,8 @@ class StallMonitor:
         self._delays.observe(max(0.0, self._reactor.seconds() - due_s))
         self.start()
 
-    def figures(self) -> Iterator[Figure]:
+    def metrics(self) -> Iterator[Metric]:
         """The delays, and how many of them were stalls."""
-        yield Durations("reactor_delay_seconds", self._delays, "How late a timer fired")
-        yield Counter("reactor_stalls", self._delays.count_above(STALL_S), "Timers that fired more than 100 ms late")
+        yield durations("reactor_delay_seconds", self._delays, "How late a timer fired", PARENT)
+        stalls = self._delays.count_above(STALL_S)
+        yield counter("reactor_stalls", stalls, "stalls", "Timers that fired more than 100 ms late", PARENT)

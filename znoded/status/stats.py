@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from znoded.net.histogram import Histogram
+import math
+
+from znoded.metrics.histogram import Histogram
 
 
 class RequestStats:
@@ -33,9 +35,19 @@ class RequestStats:
         if not self.latency_count or latency_ms < self.latency_min_ms:
             self.latency_min_ms = latency_ms
         if latency_ms > self.latency_max_ms:
-            self.latency_max_ms = latency_ms
+            self.latency_max_ms = math.ceil(latency_ms)  # it is reported in whole ms, beside an exact mean
         self.latency_count += count
         self.latency_sum_ms += latency_ms * count
+
+    def add(self, other: RequestStats) -> None:
+        """Count the requests of another process too."""
+        self.packets_received += other.packets_received
+        self.packets_sent += other.packets_sent
+        if other.latency_count and (not self.latency_count or other.latency_min_ms < self.latency_min_ms):
+            self.latency_min_ms = other.latency_min_ms
+        self.latency_max_ms = max(self.latency_max_ms, other.latency_max_ms)
+        self.latency_count += other.latency_count
+        self.latency_sum_ms += other.latency_sum_ms
 
     @property
     def latency_avg_ms(self) -> float:

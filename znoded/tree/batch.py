@@ -66,7 +66,7 @@ def apply_batch(tree: Tree, first_index: int, commands: Iterable[bytes]) -> Iter
                 if acl is not None:
                     tree.require(WRITE, path, command[HEAD_BYTES:record_at])
                 if quotas:
-                    quota.check(tree, path, 0, data_bytes - data_bytes_of(before))
+                    quota.check(tree, path, 0, data_bytes - data_bytes_of(before), is_final=False)
                 czxid, ctime, version, middle, tail = unpack_kept(before, _STAT_AT)
                 added_bytes = data_bytes + _NODE_BYTES - len(before)
                 if (

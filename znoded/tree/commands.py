@@ -17,6 +17,7 @@ which the server never takes from a client:
     RECEIPTS          from feature level 2: pairs of long session, long zxid, up to the end; see `receipts`
     -40 to -59        of a live migration: see `migration.commands`
     -60 to -69        from feature level 3, of a tenant's move: see `moves.commands`
+    -70, -71          from feature level 4: see `alarms`
 """
 
 from __future__ import annotations

@@ -140,12 +140,11 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     data_bytes = len(data) - 4
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
-    added_bytes = len(path) + len(data) + STAT_BYTES
-    if acl is not None:
-        added_bytes += keyspace.acl_bytes(acl)
-    if tree.keyspace_bytes + added_bytes > tree.keyspace_limit_bytes:  # which spares most creates the call
-        keyspace.check(tree, added_bytes)
+    added_bytes, acl_bytes = len(path) + len(data) + STAT_BYTES, keyspace.acl_bytes(acl)
+    if tree.keyspace_bytes + added_bytes + acl_bytes > tree.keyspace_limit_bytes:  # which spares most creates the call
+        keyspace.check(tree, added_bytes + acl_bytes)
     if concerns_tenants:
+        tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes)
         tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
 
     zxid = tree.zxid
@@ -162,8 +161,7 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     tree.link(path, parent, owner)
     dirty.created.add(parent)
     if acl is not None:
-        tree.acls[path] = acl
-        dirty.acls.add(path)
+        tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
         tree.kinds[path] = CONTAINER if ttl_ms is None else ttl_ms
         dirty.kinds.add(path)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError
-from znoded.tree import keyspace, quota
+from znoded.tree import quota
 from znoded.tree.acl import DELETE
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, parent_of
@@ -64,15 +64,14 @@ def remove_node(tree: Tree, path: bytes) -> None:
         tree.undo.remember(tree, path)
         tree.undo.remember(tree, parent)
     node = tree.nodes.pop(path)
-    acl = tree.acls.pop(path, None)
+    acl = tree.acls.get(path)
     tree.keyspace_bytes -= len(path) + len(node)
     dirty.nodes[path] = None
     parent_node = tree.nodes[parent]
     tree.nodes[parent] = dirty.nodes[parent] = with_child_deleted(parent_node, zxid)
     tree.unlink(path, parent, owner_of(node))
     if acl is not None:
-        tree.keyspace_bytes -= keyspace.acl_bytes(acl)
-        dirty.acls.add(path)
+        tree.replace_acl(path, None)
     if tree.created.pop(path, None) is not None:
         dirty.created.add(path)
     if tree.kinds.pop(path, None) is not None:

@@ -16,7 +16,7 @@ import math
 from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
-from znoded.tree import keyspace, quota
+from znoded.tree import quota
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.moves.state import Phase
@@ -95,9 +95,7 @@ def keep(tree: Tree, path: bytes) -> None:
         tree.replace(parent, before[:-STAT_BYTES] + parsed_stat(before)._replace(pzxid=zxid).encode())
     tree.link(kept, parent, owner_of(node))
     if acl is not None:
-        tree.acls[kept] = acl
-        tree.keyspace_bytes += keyspace.acl_bytes(acl)
-        tree.dirty.acls.add(kept)
+        tree.replace_acl(kept, acl)
     tree.history.add((zxid, tree.time_ms, _NODE_CREATED, kept, b"", node, acl, parent_node[PARENT_END]))
     tree.events.append((_NODE_CREATED, kept, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
@@ -147,7 +145,7 @@ def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
     numbered = [(sequence, path) for path in paths if (sequence := sequence_of(path)) is not None]
     if not numbered:
         return []
-    origin = numbered[0][0]
+    origin, _ = min(numbered)  # `paths` come from a set, and on a circle the order depends on where one starts
     contenders = [(_distance(sequence, origin), is_shared(path), path) for sequence, path in numbered]
     front = min(place for place, _, _ in contenders)
     is_any_shared = any(shares for _, shares, _ in contenders)

@@ -30,6 +30,8 @@ _EXEMPT = b"/zookeeper"
 
 #: Walking up a path takes time quadratic in its length. Above this, the quotas are searched if they are fewer.
 _LONG_PATH_BYTES = 256
+#: Soft limits are parsed again and again, so a longer text has none. zkCli writes at most about 120 bytes.
+_MAX_SOFT_LIMITS_BYTES = 256
 
 _UNLIMITED = -1
 _INT64 = range(-(1 << 63), 1 << 63)
@@ -38,7 +40,7 @@ _USAGE = re.compile(rb"count=(-?[0-9]{1,18}),bytes=(-?[0-9]{1,18})")
 
 
 class HardLimits(NamedTuple):
-    """The hard limits of a quota, -1 for none; soft ones refuse nothing and are only there to be read."""
+    """The hard limits of a quota, -1 for none; soft ones refuse nothing."""
 
     nodes: int = _UNLIMITED
     data_bytes: int = _UNLIMITED
@@ -51,23 +53,32 @@ class Usage(NamedTuple):
     data_bytes: int
 
 
-def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
-    """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused."""
+def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int, *, is_final: bool = True) -> None:
+    """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused.
+
+    A refusal is counted if it `is_final`: the fast path leaves a refused write to the general one.
+    """
+    if tree.options.enforce_quota and (top := exceeded(tree, path, added_nodes, added_bytes)):
+        tree.quota_refusals[namespace_of(top)] += is_final
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+
+
+def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> bytes | None:
+    """Where the quota stands that a change of `path` would take above a hard limit, if there is one."""
     top = _deepest(tree, path)
-    usage = _usage(tree, top) if top is not None and tree.options.enforce_quota else None
+    usage = None if top is None else usage_of(tree, top)
     if top is None or usage is None:
-        return
+        return None
     limits = tree.quotas[top]
-    if added_nodes > 0 and 0 <= limits.nodes < usage.nodes + added_nodes:
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
-    if added_bytes > 0 and 0 <= limits.data_bytes < usage.data_bytes + added_bytes:
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+    has_too_many = added_nodes > 0 and 0 <= limits.nodes < usage.nodes + added_nodes
+    is_too_large = added_bytes > 0 and 0 <= limits.data_bytes < usage.data_bytes + added_bytes
+    return top if has_too_many or is_too_large else None
 
 
 def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
     """Bring the usage up to date after a change of `path`; only the deepest quota above it counts the change."""
     top = _deepest(tree, path)
-    usage = None if top is None else _usage(tree, top)
+    usage = None if top is None else usage_of(tree, top)
     if top is not None and usage is not None:
         _write_usage(tree, top, Usage(usage.nodes + added_nodes, usage.data_bytes + added_bytes))
 
@@ -122,13 +133,30 @@ def is_stats(path: bytes) -> bool:
 
 def parse_limits(text: bytes) -> HardLimits:
     """The hard limits in a limits znode. Text that makes no sense limits nothing; in ZooKeeper it fails writes."""
+    values = _values(text)
+    return HardLimits(values.get(b"countHardLimit", _UNLIMITED), values.get(b"byteHardLimit", _UNLIMITED))
+
+
+def soft_limits(tree: Tree, top: bytes) -> tuple[int, int]:
+    """The znodes and bytes above which the quota on `top` warns, -1 for none. They decide nothing."""
+    node = tree.nodes.get(ROOT + top + _LIMITS)
+    values = _values(data_of(node)) if node and data_bytes_of(node) <= _MAX_SOFT_LIMITS_BYTES else {}
+    return values.get(b"count", _UNLIMITED), values.get(b"bytes", _UNLIMITED)
+
+
+def namespace_of(top: bytes) -> bytes:
+    """The name of the top-level znode that a quota is in, by which ZooKeeper's metrics group quotas."""
+    return top.split(b"/", 2)[1]
+
+
+def _values(text: bytes) -> dict[bytes, int]:
     values: dict[bytes, int] = {}
     for item in re.split(rb"[,;]+", text.rstrip(b",;")) if text else ():
         key, value = (*item.split(b"="), b"")[:2]
         if not _NUMBER.fullmatch(value) or int(value) not in _INT64:
-            return HardLimits()
+            return {}
         values[key] = int(value)
-    return HardLimits(values.get(b"countHardLimit", _UNLIMITED), values.get(b"byteHardLimit", _UNLIMITED))
+    return values
 
 
 def _top(path: bytes, name: bytes) -> bytes:
@@ -149,7 +177,8 @@ def _deepest(tree: Tree, path: bytes) -> bytes | None:
     return None if path == _EXEMPT else path
 
 
-def _usage(tree: Tree, top: bytes) -> Usage | None:
+def usage_of(tree: Tree, top: bytes) -> Usage | None:
+    """What the stats of the quota on `top` say; None without valid stats."""
     node = tree.nodes.get(ROOT + top + _STATS)
     match = _USAGE.fullmatch(data_of(node)) if node is not None else None
     return Usage(int(match[1]), int(match[2])) if match else None

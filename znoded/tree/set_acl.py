@@ -12,6 +12,7 @@ from znoded.tree.acl import ADMIN
 from znoded.tree.history.block import ChangeKind, kept_acl
 from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
+from znoded.tree.tenants.writes import check_overhead
 from znoded.tree.znode import aversion_of, stat_of, with_next_aversion
 
 if TYPE_CHECKING:
@@ -35,15 +36,11 @@ def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, recor
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))
     keyspace.check(tree, added_bytes)
-    tree.keyspace_bytes += added_bytes
+    check_overhead(tree, path, 0, added_bytes, 0)
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)
     acl_before = kept_acl(tree.acls.get(path))
     tree.history.add((tree.zxid, time_ms, ChangeKind.ACL_CHANGED, path, before, node, acl_before, b""))
     tree.history.acl_changed(tree.zxid)
-    if acl is None:
-        tree.acls.pop(path, None)
-    else:
-        tree.acls[path] = acl
-    tree.dirty.acls.add(path)
+    tree.replace_acl(path, acl)
     return stat_of(node)

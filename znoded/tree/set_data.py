@@ -42,6 +42,7 @@ def set_data(tree: Tree, time_ms: int, session: Session, identities: bytes, reco
         raise Refused(ErrorCode.BAD_VERSION)
     keyspace.check(tree, added_bytes)
     if concerns_tenants:
+        tenant_writes.check_overhead(tree, path, 0, 0, len(data) - 4)
         is_plain = not owner_of(before) and path not in tree.kinds
         tenant_writes.check(tree, identities, path, data[4:], 0, added_bytes, is_plain)
 

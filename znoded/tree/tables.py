@@ -8,7 +8,8 @@ sessions   id -> int timeout_ms, long attach, long sequence, then the password
 meta       zxid, term, cell_secret, options, session_numbers, history_oldest, roster, config_version;
            base and jumps, once the zxid has jumped; level and keyspace, from feature level 2; migration, during one;
            tenants, the zxid of the first policy, once there has been one;
-           receipts, while a session has one; moves and ending_sessions, from feature level 3, while used
+           receipts, while a session has one; moves and ending_sessions, from feature level 3, while used;
+           alarms, from feature level 4, while there is one
 
 The history has tables of its own (`history_log`, `history_segment`).
 """
@@ -23,7 +24,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree import keyspace, quota, receipts
+from znoded.tree import alarms, keyspace, quota, receipts
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 
 NODES, CREATED, ACLS, KINDS = b"nodes", b"created", b"acls", b"kinds"
 SESSIONS, META = b"sessions", b"meta"
+#: The tables that the state digest covers, beside most of `meta`.
+COMPARED = (NODES, CREATED, ACLS, KINDS, SESSIONS)
 HISTORY_OLDEST = b"history_oldest"
 
 #: Keys and their new values, None for what is deleted.
@@ -95,10 +98,21 @@ def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
     """
     changes = _state_changes(tree, tree.dirty)
     changes[NODES] = dict(changes[NODES])
+    return changes, compared_meta(tree)
+
+
+def take_compared(tree: Tree) -> dict[bytes, Changed]:
+    """For a tree without a checkpoint: what has changed in the `COMPARED` tables since the last time."""
+    dirty, tree.dirty = tree.dirty, Dirty()
+    return _state_changes(tree, dirty)
+
+
+def compared_meta(tree: Tree) -> bytes:
+    """What the state digest covers of `meta`."""
     meta = sorted(
         (key, value) for key, value in meta_of(tree).items() if value is not None and key not in _NOT_COMPARED
     )
-    return changes, b"".join(encode_buffer(key) + encode_buffer(value) for key, value in meta)
+    return b"".join(encode_buffer(key) + encode_buffer(value) for key, value in meta)
 
 
 def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
@@ -125,8 +139,9 @@ def meta_of(tree: Tree) -> Changed:
         b"roster": tree.roster,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
-        b"receipts": receipts.encode({key: at for key, at in tree.receipts.items() if key in tree.sessions}) or None,
+        b"receipts": receipts.encode(tree.receipts) or None,
         b"tenants": LONG.pack(tree.tenants.since_zxid) if tree.tenants else None,
+        b"alarms": alarms.encode(tree.alarms.values()) if tree.alarms else None,
         **tree.moves.meta(),
         **_zxid_mapping(tree),
         **_level_fields(tree),
@@ -195,6 +210,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.kinds = {path: LONG.unpack(value)[0] for path, value in read_table(KINDS)}
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
+    tree.alarms = alarms.decode(meta[b"alarms"]) if b"alarms" in meta else {}
     tree.history.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
     tree.history.acl_changed(tree.zxid)  # maybe
     tree.dirty = Dirty()

@@ -17,7 +17,7 @@ from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
-from znoded.tree import batch, keyspace, tables
+from znoded.tree import alarms, batch, keyspace, tables
 from znoded.tree.acl import ADMIN, OPEN_ACL, READ, SUPER, Acls, Identities, Identity, allowed, fix_acl, size_bytes
 from znoded.tree.commands import (
     ATTACH,
@@ -34,6 +34,8 @@ from znoded.tree.commands import (
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
 from znoded.tree.history.history import History
+from znoded.tree.history.log import nothing_stored
+from znoded.tree.history.segment import ReadStored
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration import begin
 from znoded.tree.migration.state import Migration, Phase
@@ -73,7 +75,12 @@ _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
 class Tree:
     """znodes, sessions, ACLs and quotas. Paths are bytes; the root is b"/"."""
 
-    def __init__(self, options: TreeOptions = TreeOptions()) -> None:
+    def __init__(
+        self,
+        options: TreeOptions = TreeOptions(),
+        pulse: Callable[[], None] = no_pulse,
+        read_stored: ReadStored = nothing_stored,
+    ) -> None:
         self.options = options
         #: Path -> the znode, in the form that getData answers.
         self.nodes: dict[bytes, bytes] = {}
@@ -97,13 +104,17 @@ class Tree:
         self.kept: dict[bytes, int] = {}
         #: Session id -> the zxid up to which its client has received its watch events (see `receipts`).
         self.receipts: dict[int, int] = {}
+        #: By subject: who was found with a different state.
+        self.alarms: dict[bytes, alarms.Alarm] = {}
         #: Called from loops that can take long (see `pulse`).
-        self.pulse: Callable[[], None] = no_pulse
+        self.pulse = pulse
         #: What clients are shown of CONFIG in place of the znode, at a proxy; not replicated.
         self.shown_config: bytes | None = None
         #: By the key of another limit, the writes that this process saw refused for it; not replicated.
         self.refusals: Counter[str] = Counter()
-        self.history = History(self, options.history_bytes, options.history_retention_ms)
+        #: By the name of a top-level znode, those that it saw refused by a hard quota; not replicated.
+        self.quota_refusals: Counter[bytes] = Counter()
+        self.history = History(self, options.history_bytes, options.history_retention_ms, pulse, read_stored)
         #: The events of what was applied, in firing order; whoever delivers them clears the list.
         self.events: list[Event] = []
         #: The zxid of the last command applied, and its time.
@@ -297,6 +308,16 @@ class Tree:
         self.keyspace_bytes += len(path) + len(node) if before is None else len(node) - len(before)
         self.nodes[path] = self.dirty.nodes[path] = node
 
+    def replace_acl(self, path: bytes, acl: Acls | None) -> None:
+        """Store a znode's ACL. None is the open one, or that the znode is gone."""
+        added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(self.acls.pop(path, None))
+        if acl is not None:
+            self.acls[path] = acl
+        self.keyspace_bytes += added_bytes
+        self.dirty.acls.add(path)
+        if self.tenants is not None:
+            self.tenants.count_overhead(path, 0, added_bytes)
+
     def link(self, path: bytes, parent: bytes, owner: int) -> None:
         """A znode is a child of its parent, and an ephemeral of its owner if it has one."""
         siblings = self.children.get(parent)
@@ -386,4 +407,5 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     RECEIPTS: record_receipts,
     **begin.INTERNAL_OPS,
     **move_commands.INTERNAL_OPS,
+    **alarms.INTERNAL_OPS,
 }

@@ -74,7 +74,8 @@ class Undo:
             _put_back(tree.nodes, path, before.node)
             tree.dirty.nodes[path] = before.node
             _put_back(tree.created, path, before.created)
-            _put_back(tree.acls, path, before.acl)
+            if tree.acls.get(path) != before.acl:
+                tree.replace_acl(path, before.acl)
             _put_back(tree.kinds, path, before.kind)
         for path in self._before:
             quota.limits_changed(tree, path)

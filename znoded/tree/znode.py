@@ -109,6 +109,11 @@ def next_count(count: int) -> int:
     return count + 1 if count != INT32_MAX else _INT32_MIN
 
 
+def lead(count: int, other: int) -> int:
+    """How far a 32-bit counter is ahead of another; negative if it is behind."""
+    return (count - other - _INT32_MIN) % (1 << 32) + _INT32_MIN
+
+
 def next_version(version: int) -> int:
     """The next version: a 32-bit counter that leaves out -1, since that asks for no check at all."""
     return next_count(version) if version != -2 else 0
@@ -141,6 +146,12 @@ def with_child_created(node: bytes, zxid: int) -> bytes:
     # On the wire, cversion is twice the creations less the children: it goes up by one either way.
     cversion, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
     return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(next_count(cversion), middle, count + 1, zxid)
+
+
+def with_creates(node: bytes, creates: int, pzxid: int) -> bytes:
+    """The znode with another count of its children's creations, and another pzxid."""
+    _, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
+    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(lead(2 * creates, count), middle, count, pzxid)
 
 
 def with_child_deleted(node: bytes, zxid: int) -> bytes:

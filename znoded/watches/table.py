@@ -48,9 +48,9 @@ class Watches(Generic[W]):
     `watchers` has those who watch anything; it is to be read only, and costs less to ask than a method.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, pulse: Callable[[], None] = lambda: None) -> None:
         #: Called from loops that can take long, so that a busy member keeps sending heartbeats.
-        self.pulse: Callable[[], None] = lambda: None
+        self.pulse = pulse
         self._ways: dict[W, dict[bytes, int]] = {}
         self.watchers: Mapping[W, object] = self._ways
         self._path_bytes: dict[W, int] = {}

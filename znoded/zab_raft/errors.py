@@ -6,7 +6,7 @@ from __future__ import annotations
 REPLACE_MEMBER = "remove this member from the cluster, empty its data directory and add it again"
 #: The same with a standalone member, and with the only voter of a cell. One of several voters is never restored.
 RESTORE_BACKUP = "restore the data directory from a backup"
-RESTORE_CLUSTER = "no other voter has the data: start a new cluster from a backup"
+RESTORE_CLUSTER = "no other voter has the data: start a new cluster from a backup, or recover a learner"
 
 
 class StorageError(Exception):
@@ -46,3 +46,7 @@ class DiskFull(StorageError):
 
 class CellAbandoned(StorageError):
     """The cell that the data belongs to was given up, and went on from one member as another cell."""
+
+
+class BackupExists(CheckpointFailed):
+    """The directory that a backup would make is there already."""

@@ -3,7 +3,6 @@
 import contextlib
 import subprocess
 import threading
-import time
 from pathlib import Path
 
 from kazoo.client import KazooClient
@@ -11,6 +10,7 @@ from kazoo.client import KazooClient
 from tests.cell_processes import CellProcesses
 from tests.interop.java_programs import class_path, compile_java
 from tests.recipes.proxy import Proxy
+from tests.support.waiting import wait_until
 
 TIMEOUT_MS = 9000
 
@@ -33,13 +33,6 @@ class SwallowingProxy(Proxy):
         self._server_port = int(member.address.rpartition(":")[2])
 
 
-def eventually(condition):
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.1)
-
-
 def test_received_events_are_not_repeated_and_swallowed_ones_are_not_lost(parts, tmp_path):
     java = compile_java(parts, class_path(parts, "debian"), Path(__file__).parent / "listener", tmp_path)
     with contextlib.ExitStack() as stack:
@@ -57,15 +50,15 @@ def test_received_events_are_not_repeated_and_swallowed_ones_are_not_lost(parts,
         stack.callback(listener.kill)
         lines = []
         threading.Thread(target=lambda: lines.extend(map(str.strip, listener.stdout)), daemon=True).start()
-        eventually(lambda: lines == ["watching"])
+        wait_until(lambda: lines == ["watching"])
 
         writer.create("/received")
         written_zxid = writer.last_zxid
-        eventually(lambda: writer.exists("/") and writer.last_zxid > written_zxid)  # the receipt
+        wait_until(lambda: writer.exists("/") and writer.last_zxid > written_zxid)  # the receipt
         proxy.point_at(cell[1])
         proxy.swallows = True
         writer.create("/swallowed")
-        eventually(lambda: "/swallowed" in lines)
+        wait_until(lambda: "/swallowed" in lines)
         writer.create("/last")
-        eventually(lambda: "/last" in lines)
+        wait_until(lambda: "/last" in lines)
         assert lines == ["watching", "/received", "/swallowed", "/last"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -12,11 +13,13 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.cell_processes import CellProcesses
+from tests.cli.lock_command import ZNODED
 from tests.interop.conftest import Parts
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from tests.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, member, proxies
 from tests.interop.programs import Conversation, Report, check_names, run_checks
 from tests.server_process import ROOT, free_port
+from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock
 
 HERE = Path(__file__).parent
@@ -127,7 +130,11 @@ def test_curator(report: Report, name: str) -> None:
 
 @pytest.mark.parametrize("how", ["terminated", "killed"])
 def test_curator_keeps_its_session_over_a_restart(java: list[str], tmp_path: Path, how: str) -> None:
-    with member(tmp_path) as server, Conversation([*java, "RestartProgram", server.address]) as program:
+    """Curator gives its session up after the timeout, and a restart can take long on a busy machine."""
+    with (
+        member(tmp_path, CONFIGURATION.replace("tick_ms = 500", "tick_ms = 3000")) as server,
+        Conversation([*java, "-DsessionTimeoutMs=60000", "RestartProgram", server.address]) as program,
+    ):
         program.wait_for("^ready ")
         if how == "killed":
             server.process.kill()
@@ -181,6 +188,29 @@ def test_curators_mutex_and_a_fenced_lock_exclude_each_other_and_count_on(java: 
                 tokens.append(lease.token)
                 program.say("acquire", "^busy$")
         assert tokens == sorted(set(tokens))
+
+
+def test_curators_locks_and_the_lock_command_exclude_each_other(java: list[str], tmp_path: Path) -> None:
+    path = "/locks/command"
+    with (
+        member(tmp_path) as server,
+        closed_client(server.address) as client,
+        Conversation([*java, "LockKindsProgram", server.address, path]) as program,
+    ):
+        program.wait_for("^ready$")
+        for options in ([], ["--shared"]):
+            lock = [*ZNODED, "lock", f"--hosts={server.address}", "--timeout=40", path, *options]
+            holding = [*lock, "--", "sh", "-c", "echo held; cat"]
+            for kind in ("mutex", "write", "read"):
+                is_shared = bool(options) and kind == "read"
+                program.say(f"acquire {kind}", "^acquired$")
+                assert subprocess.run([*lock, "--wait=0", "--", "true"]).returncode == (0 if is_shared else 75)
+                with Conversation(holding) as command:
+                    wait_until(lambda: len(client.get_children(path)) == 4)
+                    program.say(f"release {kind}", "^released$")
+                    command.wait_for("^held$")
+                    program.say(f"try {kind}", "^(free|busy)$")
+                    assert program.heard[-1] == ("free" if is_shared else "busy")
 
 
 def test_a_mutex_stays_taken_for_the_lock_delay_after_its_holders_session_expired(

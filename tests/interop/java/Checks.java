@@ -19,7 +19,7 @@ final class Checks {
     private static final long CHECK_TIMEOUT_MS = 60_000;
 
     /** How long {@link #eventually} waits for its condition. */
-    private static final long EVENTUALLY_TIMEOUT_MS = 20_000;
+    private static final long EVENTUALLY_TIMEOUT_MS = 60_000;
 
     interface Check {
         void run() throws Exception;

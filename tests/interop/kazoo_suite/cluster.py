@@ -6,17 +6,17 @@ Kazoo's module of that name runs Java servers and makes their key stores; its ha
 from __future__ import annotations
 
 import os
-import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.cell_processes import CellProcesses
-from tests.interop.certificates import Certificates, make_certificates
 from tests.proxy_process import ProxyProcess
 from tests.server_process import ServerProcess, free_port
+from znoded.testing.certificates import Certificates, make_certificates
+from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer
+from znoded.testing.ports import HOST
 
-HOST = "127.0.0.1"
 #: When this environment variable is set, the address of each member is that of its TLS listener.
 TLS_VARIABLE = "KAZOO_SUITE_OVER_TLS"
 #: When this one is set, each server is a member and a proxy, and clients know only the proxy.
@@ -56,76 +56,39 @@ client_ca = "{certificates.ca_certificate}"
 """
 
 
-class ManagedMember:
-    """What Kazoo's tests take for one server: processes that start and stop together. Clients use the last one."""
+class ManagedMember(ManagedServer):
+    """Its log must hold no traceback."""
 
     def __init__(self, processes: Sequence[ServerProcess], secure_client_port: int) -> None:
-        server = processes[-1]
-        self.host = HOST
-        self.secure_client_port = secure_client_port
-        self.secure_address = f"{HOST}:{secure_client_port}"
-        self._processes = processes
-        self.client_port = server.port
-        self.address = self.secure_address if os.environ.get(TLS_VARIABLE) else server.address
-
-    @property
-    def running(self) -> bool:
-        return all(process.runs for process in self._processes)
-
-    def run(self) -> None:
-        """Start the processes and return once they serve."""
-        self.launch()
-        self.wait_until_it_serves()
-
-    def launch(self) -> None:
-        """Start the processes."""
-        for process in self._processes:
-            if not process.runs:
-                process.launch()
-
-    def wait_until_it_serves(self) -> None:
-        for process in self._processes:
-            process.wait_until_it_serves()
+        super().__init__(processes, secure_client_port)
+        if os.environ.get(TLS_VARIABLE):
+            self.address = self.secure_address
 
     def stop(self) -> None:
-        """End the processes; the data stays. Raises RuntimeError when anything went wrong inside while they ran."""
-        if running := [process for process in reversed(self._processes) if process.runs]:
-            for process in running:
-                process.stop()
+        if any(process.launched for process in self.processes):
+            super().stop()
             self.expect_no_traceback()
 
     def expect_no_traceback(self) -> None:
-        if "Traceback" in (log := self._log()):
+        if "Traceback" in (log := "".join(process.log() for process in self.processes)):
             raise RuntimeError(f"a traceback in the log of znoded:\n{log}")
 
-    def reset(self) -> None:
-        """End the processes and forget the data; they can be run again."""
-        self.stop()
-        shutil.rmtree(self._processes[0].data_dir, ignore_errors=True)
 
-    def get_logs(self, num_lines: int = 100) -> list[str]:
-        return self._log().splitlines()[-num_lines:]
-
-    def _log(self) -> str:
-        paths = (process.log_path for process in self._processes)
-        return "".join(path.read_text(errors="replace") for path in paths if path.exists())
-
-
-class ZookeeperCluster:
+class ZookeeperCluster(ManagedCluster[ManagedMember]):
     """A member that stands alone, or a cell of `size`. What else Kazoo's harness passes is for its Java servers."""
 
     def __init__(self, size: int, **_for_java_servers: object) -> None:
         self._directory = tempfile.TemporaryDirectory(prefix="kazoo-suite-")
         directory = Path(self._directory.name)
-        self._certificates = make_certificates(directory)
+        certificates = make_certificates(directory)
         tls_options.update(
             use_ssl=True,
-            ca=str(self._certificates.ca_certificate),
-            certfile=str(self._certificates.client_certificate),
-            keyfile=str(self._certificates.client_key),
+            ca=str(certificates.ca_certificate),
+            certfile=str(certificates.client_certificate),
+            keyfile=str(certificates.client_key),
         )
         secure_ports = [free_port() for _ in range(size)]
-        configurations = [configuration(port, self._certificates) for port in secure_ports]
+        configurations = [configuration(port, certificates) for port in secure_ports]
         servers: list[list[ServerProcess]]
         if size == 1:
             servers = [[ServerProcess(directory, configurations[0])]]
@@ -133,30 +96,10 @@ class ZookeeperCluster:
             servers = _members_with_proxies(directory, configurations)
         else:
             servers = [[each] for each in CellProcesses(directory, lambda number: configurations[number - 1], size)]
-        self._members = [ManagedMember(*pair) for pair in zip(servers, secure_ports, strict=True)]
+        super().__init__([ManagedMember(*pair) for pair in zip(servers, secure_ports, strict=True)], certificates)
         for earlier in clusters:
             earlier.stop()
         clusters[:] = [self]
-
-    def __getitem__(self, index: int) -> ManagedMember:
-        return self._members[index]
-
-    def __iter__(self) -> Iterator[ManagedMember]:
-        return iter(self._members)
-
-    def start(self) -> None:
-        for member in self:
-            member.launch()
-        for member in self:
-            member.wait_until_it_serves()
-
-    def stop(self) -> None:
-        for member in self:
-            member.stop()
-
-    def reset(self) -> None:
-        for member in self:
-            member.reset()
 
     def terminate(self) -> None:
         """Kazoo calls this after each class of tests. With proxies the cluster stays: six processes start slowly."""
@@ -164,17 +107,6 @@ class ZookeeperCluster:
             self.reset()
         for member in self:
             member.expect_no_traceback()
-
-    def get_logs(self) -> list[str]:
-        return [line for member in self for line in member.get_logs()]
-
-    def get_ssl_client_configuration(self) -> dict[str, bytes]:
-        """What a client needs to be let in over TLS, as PEM."""
-        return {
-            "client_key": self._certificates.client_key.read_bytes(),
-            "client_cert": self._certificates.client_certificate.read_bytes(),
-            "ca_cert": self._certificates.ca_certificate.read_bytes(),
-        }
 
 
 def _members_with_proxies(directory: Path, proxy_configurations: list[str]) -> list[list[ServerProcess]]:

@@ -21,7 +21,7 @@ import org.apache.zookeeper.CreateMode;
  * the step and have had the mutex since. The line `finish` is answered with `ok` if nothing was lost.
  */
 final class MigrationProgram {
-    static final int SESSION_TIMEOUT_MS = 40_000;
+    static final int SESSION_TIMEOUT_MS = Integer.getInteger("sessionTimeoutMs", 40_000);
     static final AtomicBoolean inside = new AtomicBoolean();
     static final AtomicLong lastToken = new AtomicLong();
     static final List<String> acknowledged = new CopyOnWriteArrayList<>();

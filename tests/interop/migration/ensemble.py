@@ -5,15 +5,13 @@ from __future__ import annotations
 import os
 import socket
 import subprocess
-import time
 from contextlib import suppress
 from pathlib import Path
-
-import pytest
 
 from bench.server import four_letter_word
 from tests.interop.java_programs import class_path
 from tests.server_process import free_port
+from tests.support.waiting import wait_until
 
 JARS_VARIABLE = "ZNODED_ENSEMBLE_JARS"
 SMALL_JVM = ["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -28,16 +26,6 @@ maxClientCnxns=0
 admin.enableServer=false
 4lw.commands.whitelist=*
 """
-
-
-def wait_for(what, condition, pause_s=0.1):
-    """The first true result of `condition`."""
-    deadline_s = time.monotonic() + DEADLINE_S
-    while not (result := condition()):
-        if time.monotonic() > deadline_s:
-            pytest.fail(f"waited {DEADLINE_S:.0f} s for {what}")
-        time.sleep(pause_s)
-    return result
 
 
 class OldServer:
@@ -91,7 +79,7 @@ class Ensemble:
         self.is_3_4 = bool(folder) and any(Path(folder).glob("zookeeper-3.4.*.jar"))
         libraries = f"{folder}/*" if folder else class_path(parts, "debian")
         java = [parts.program("java", "default-jre-headless"), *SMALL_JVM, *flags, "-cp", libraries]
-        self._command = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
+        self.command = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
         self.servers = [OldServer(directory, FIRST_ID + place) for place in range(size)]
         self.addresses = ",".join(server.address for server in self.servers)
 
@@ -109,7 +97,7 @@ class Ensemble:
         if len(self.servers) > 1:
             text += "".join(f"{each.line}\n" for each in self.servers)
         server.zoo_cfg.write_text(text)
-        server.launch(self._command)
+        server.launch(self.command)
 
     def start(self):
         for server in self.servers:
@@ -117,14 +105,14 @@ class Ensemble:
         self.wait_until_all_serve()
 
     def wait_until_all_serve(self):
-        wait_for("all servers to serve", lambda: all(server.serves() for server in self.servers))
+        wait_until(lambda: all(server.serves() for server in self.servers), "all servers to serve")
 
     def kill(self):
         for server in self.servers:
             server.kill()
 
     def leader(self):
-        return wait_for("ZooKeeper's leader", lambda: next(filter(OldServer.leads, self.servers), None))
+        return wait_until(lambda: next(filter(OldServer.leads, self.servers), None), "ZooKeeper's leader")
 
     def zoo_cfg_with_all_addresses(self):
         """For the cell. The servers share a host here, so one `clientPort` does not describe them all."""

@@ -19,10 +19,11 @@ import pytest
 
 from tests.cell_processes import CellProcesses
 from tests.interop.java_programs import class_path, compile_java
-from tests.interop.migration.ensemble import DEADLINE_S, SMALL_JVM, Ensemble, wait_for
+from tests.interop.migration.ensemble import DEADLINE_S, SMALL_JVM, Ensemble
 from tests.interop.migration.workload import Workload
 from tests.interop.programs import Conversation
 from tests.server_process import ROOT
+from tests.support.waiting import wait_until
 
 COMMAND = "import sys; from znoded.command import main; sys.exit(main())"
 
@@ -51,7 +52,7 @@ class Operator:
             return {}
 
     def wait_for_status(self, **wanted):
-        wait_for(f"the status {wanted}", lambda: wanted.items() <= self.status().items(), pause_s=0.3)
+        wait_until(lambda: wanted.items() <= self.status().items(), f"the status {wanted}", min_pause_s=0.3)
 
     def all_go_on(self, step):
         self.workload.goes_on(step)
@@ -68,7 +69,7 @@ class Operator:
         self.cell.start()
         self.workload.join(self.cell.addresses)
         self.all_go_on("following")
-        assert "sessions have no connection at the cell" in self.run("migrate", "status")
+        assert "sessions have no connection at the cluster" in self.run("migrate", "status")
         assert f"digest: {'unknown' if self.ensemble.is_3_4 else 'equal'}" in self.run("migrate", "verify")
         assert "is open" in self.run("migrate", "cutover", status=1)
 
@@ -87,9 +88,9 @@ class Operator:
         for server in ensemble.servers:
             if server is not leader:
                 server.kill()
-                wait_for("the leader to miss a follower", lambda: not leader.has_followers(2))
+                wait_until(lambda: not leader.has_followers(2), "the leader to miss a follower")
                 ensemble.launch(server, is_open=False)
-                wait_for("the follower to rejoin", lambda: leader.has_followers(2) or leader.follows())
+                wait_until(lambda: leader.has_followers(2) or leader.follows(), "the follower to rejoin")
         leader.kill()
         ensemble.launch(leader, is_open=False)
         self.all_go_on("the old client ports are closed")
@@ -119,7 +120,7 @@ class Operator:
         for server in sorted(ensemble.servers, key=lambda server: server is leader):
             server.kill()
             ensemble.launch(server)
-            wait_for("the server to rejoin", server.serves)
+            wait_until(server.serves, "the server to rejoin")
         self.workload.use(ensemble.addresses)
         self.all_go_on("the old client ports are open")
         self.run("migrate", "retreat")
@@ -133,7 +134,8 @@ def operator(parts, tmp_path):
     with ExitStack() as stack:
         ensemble = stack.enter_context(Ensemble(parts, tmp_path))
         (tmp_path / "old.cfg").write_text(ensemble.zoo_cfg_with_all_addresses())
-        cell = CellProcesses(tmp_path, lambda _number: f'tick_ms = 2000\n[migrate]\nzoo_cfg = "{tmp_path}/old.cfg"\n')
+        text = f'tick_ms = 2000\n[limits]\nconnections_per_address = 0\n[migrate]\nzoo_cfg = "{tmp_path}/old.cfg"\n'
+        cell = CellProcesses(tmp_path, lambda _number: text)
         stack.callback(cell.stop)
         ensemble.start()
         workload, curator = stack.enter_context(Workload()), None

@@ -7,11 +7,12 @@ import sys
 
 from kazoo.protocol.states import KazooState
 
-from tests.interop.migration.ensemble import Ensemble, wait_for
+from tests.interop.migration.ensemble import Ensemble
 from tests.interop.migration.workload import connect, disconnect
 from tests.migrate import files
 from tests.migrate.test_commands import assert_serves, connected
 from tests.server_process import TWISTD
+from tests.support.waiting import wait_until
 from znoded.command import main
 
 FLAGS = [
@@ -49,7 +50,7 @@ def test_a_session_and_its_lock_survive_a_restart_as_znoded_on_the_same_files(pa
             ensemble.kill()
             for server in ensemble.servers:
                 server.launch([sys.executable, "-c", TWISTD, "--nodaemon", "--pidfile=", "znoded", "--zoo-cfg"])
-            wait_for("the client to reconnect", lambda: KazooState.CONNECTED in states)
+            wait_until(lambda: KazooState.CONNECTED in states, "the client to reconnect")
             assert client.retry(client.exists, f"/lock/{lock.node}") == held
             assert client.client_id[0] == held.ephemeralOwner
             assert not client.Lock("/lock").acquire(blocking=False)

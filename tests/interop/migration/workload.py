@@ -12,7 +12,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.states import KazooState
 
-from tests.interop.migration.ensemble import DEADLINE_S, wait_for
+from tests.interop.migration.ensemble import DEADLINE_S
+from tests.support.waiting import wait_until
 
 SESSION_TIMEOUT_S = 40
 RETRY = {"max_tries": -1, "delay": 0.05, "max_delay": 0.3}
@@ -20,8 +21,8 @@ WRITE_PAUSE_S, HOLD_S = 0.005, 0.02
 STEP = "/step"
 
 
-def connect(addresses):
-    client = KazooClient(addresses, timeout=SESSION_TIMEOUT_S, connection_retry=RETRY, command_retry=RETRY)
+def connect(addresses, timeout=SESSION_TIMEOUT_S, **options):
+    client = KazooClient(addresses, timeout=timeout, connection_retry=RETRY, command_retry=RETRY, **options)
     client.start(timeout=DEADLINE_S)
     return client
 
@@ -34,8 +35,8 @@ def disconnect(client):
 class Participant:
     """One session. It holds a lock of its own all the time."""
 
-    def __init__(self, name, addresses):
-        self.name, self.client = name, connect(addresses)
+    def __init__(self, name, addresses, **options):
+        self.name, self.client = name, connect(addresses, **options)
         self.session = self.client.client_id[0]
         self.states, self.steps_seen, self.turns = [], [], 0
         #: The name of each znode whose create was acknowledged, and when.
@@ -48,7 +49,8 @@ class Participant:
 
 
 class Workload:
-    def __init__(self):
+    def __init__(self, write_pause_s=WRITE_PAUSE_S):
+        self._write_pause_s = write_pause_s
         self.participants = []
         #: The czxid of each holder's znode, in the order in which they held the lock.
         self.tokens = []
@@ -66,8 +68,8 @@ class Workload:
             disconnect(each.client)
         self._pool.shutdown(wait=False)
 
-    def join(self, addresses):
-        each = Participant(f"kazoo{len(self.participants)}", addresses)
+    def join(self, addresses, **options):
+        each = Participant(f"kazoo{len(self.participants)}", addresses, **options)
         self.participants.append(each)
         self._loops += [self._pool.submit(loop, each) for loop in (self._write, self._take_turns)]
 
@@ -90,7 +92,7 @@ class Workload:
                 for each, writes, turns in before
             )
 
-        wait_for(f"all clients to go on after {step}", all_went_on)
+        wait_until(all_went_on, f"all clients to go on after {step}")
 
     def longest_pause_s(self, since_s):
         """Between two acknowledgements of one writer."""
@@ -115,7 +117,7 @@ class Workload:
     def _write(self, each):
         each.client.retry(each.client.ensure_path, f"/{each.name}")
         for name in map(str, itertools.count()):
-            if self._ending.wait(WRITE_PAUSE_S):
+            if self._ending.wait(self._write_pause_s):
                 return
             with suppress(ConnectionLoss):  # never repeated: NodeExists would be a write that was made twice
                 each.client.create(f"/{each.name}/{name}")

@@ -5,12 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.jute.factory import frame, i4, i8, string
 from tests.simulation import calls
 from tests.simulation.calls import Call, WatchKind
 from tests.simulation.client import HANDSHAKE_PATIENCE_S, REGISTERS, Client
 from tests.simulation.line import Line
+from tests.simulation.migration.ensemble import NUMBERS
 from tests.simulation.migration.ports import ClientPort
+from tests.support.codec import Session, connect_request
 from tests.zab_raft.core.history import require
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
@@ -68,19 +69,25 @@ class MovingClient(Client):
     def _connect(self) -> None:
         if self.line is not None:
             return
-        self.is_at_zookeeper = self.world.odds(self.simulation.share_of_old_addresses)
+        ensemble = self.simulation.ensemble
+        self.is_at_zookeeper = self.world.odds(self.simulation.odds_of_an_old_server)
         if not self.is_at_zookeeper:
             super()._connect()
             return
-        ensemble = self.simulation.ensemble
-        self.line = line = Line(self.world, ensemble.process, ClientPort(ensemble), 0, 0, self._frame, self._lost)
-        password = string(self._password)
-        line.send(frame(i4(0), i8(self._last_zxid), i4(self.timeout_ms), i8(self.session_id), password, b"\0"))
+        port = ClientPort(ensemble, self.world.chance.choice(ensemble.open_ports or NUMBERS))
+        self.line = line = Line(self.world, ensemble.process, port, 0, 0, self._frame, self._lost)
+        line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
         self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
 
     def _end_session(self) -> None:
         self.token = 0
         super()._end_session()
+
+    def abandon_session(self) -> None:
+        """The client is restarted, and its old session is left to expire."""
+        if self.session_id:
+            self.simulation.abandoned(self)
+            self._end_session()
 
     def _drawn(self) -> Call:
         chance, value = self.world.chance, self._value()

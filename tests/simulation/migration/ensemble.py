@@ -1,7 +1,8 @@
 """A model of a ZooKeeper ensemble: one committed history, and leaders that come and go (protocol facts 15).
 
 A leader may die with proposals under way, of which the next one keeps some, and with INFORMs that never arrive. It may
-lose its quorum and go on answering. And the ensemble may lose what it had committed.
+lose its quorum and go on answering. And the ensemble may lose what it had committed. A new leader may have another
+pzxid or count of creates than the last one, as the replay of a fuzzy snapshot leaves them.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import itertools
 from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -17,7 +19,7 @@ from twisted.internet.error import ConnectionRefusedError, TimeoutError
 
 from tests.jute.factory import i4
 from tests.simulation.machine import Machine
-from tests.simulation.migration.ports import ClientPort, Learner
+from tests.simulation.migration.ports import ClientPort, Learner, Visit
 from tests.simulation.migration.store import Store
 from tests.simulation.trouble import TICK_MS
 from tests.simulation.world import Process, World
@@ -29,11 +31,15 @@ from znoded.migrate.packets import Kind
 from znoded.migrate.requests import PLACEHOLDER
 
 SERVERS = tuple(OldServer(number, f"zk{number}:2888", False, (f"zk{number}:2181",)) for number in (11, 12, 13))
-DESCRIBED = OldEnsemble(SERVERS, TICK_MS, session_timeouts_ms=(2 * TICK_MS, 20 * TICK_MS))
+DESCRIBED = OldEnsemble(SERVERS, TICK_MS)
+NUMBERS = tuple(server.number for server in SERVERS)
+QUORUM = 2
 PING_S = TICK_MS / 2000
 SILENCE_S = DESCRIBED.sync_ticks * TICK_MS / 1000
 CONNECT_TIMEOUT_S = 1.0
 OWN_SESSION, OWN_TIMEOUT_MS = 12 << 56, 1000
+#: Its children are gone, and new leaders may count fewer of them.
+EMPTIED = b"/emptied"
 
 
 class Ensemble:
@@ -54,8 +60,13 @@ class Ensemble:
         self.closed_s: dict[int, float] = {}
         self.epoch = 0
         self.leader: OldServer | None = None
-        self.runs = self.has_quorum = False
-        self.has_client_ports = True
+        self.has_quorum = False
+        #: The servers that run, with the time from which each takes part.
+        self.joined_s: dict[int, float] = {}
+        #: The servers that have their client ports when they run.
+        self.with_client_ports = set(NUMBERS)
+        #: The znodes in whose pzxid a new leader may differ.
+        self.odd_paths: tuple[bytes, ...] = ()
         #: The members that do not reach it.
         self.cut_off: set[int] = set()
         self.learners: list[Learner] = []
@@ -63,7 +74,7 @@ class Ensemble:
         self._owners: dict[int, object] = {}
         self._touched_s: dict[int, float] = {}
         self._forwarded: set[tuple[int, bytes]] = set()
-        self._session_ids = itertools.count((11 << 56) + 1)
+        self._session_ids = itertools.count(1)
         self._reign = 0
         self._last_commit_s = 0.0
 
@@ -72,8 +83,22 @@ class Ensemble:
         return max(self.log[-1].zxid, self.epoch << 32)
 
     @property
-    def serves_clients(self) -> bool:
-        return self.has_client_ports and self.has_quorum
+    def open_ports(self) -> list[int]:
+        """The servers whose client ports take connections."""
+        return sorted(self.with_client_ports & self.joined_s.keys())
+
+    @property
+    def joined(self) -> list[OldServer]:
+        return [server for server in SERVERS if self.joined_s.get(server.number, inf) <= self.world.now_s]
+
+    def mode_of(self, number: int) -> str:
+        """As `srvr` tells it; empty outside a quorum."""
+        if self.leader is None or number not in (server.number for server in self.joined):
+            return ""
+        return "leader" if number == self.leader.number else "follower"
+
+    def serves_clients(self, number: int) -> bool:
+        return number in self.with_client_ports and self.has_quorum and bool(self.mode_of(number))
 
     @property
     def _tip(self) -> Store:
@@ -83,14 +108,38 @@ class Ensemble:
 
     def start(self, export: Store | None = None) -> None:
         if export is not None:
-            self.log, self.epoch = [export], export.zxid >> 32
-            self.committed[export.zxid] = export
-        self.runs = True
+            self.load(export)
+        self.joined_s = dict.fromkeys(NUMBERS, self.world.now_s)
         self._elect(self._reign)
 
+    def load(self, export: Store) -> None:
+        self.log, self.epoch = [export], export.zxid >> 32
+        self.committed[export.zxid] = export
+        self.closed_s.clear()
+
     def stop(self) -> None:
-        self.runs = False
+        self.joined_s.clear()
         self.end_leader()
+
+    def start_server(self, number: int) -> None:
+        self.world.note(f"server {number} starts")
+        self.joined_s[number] = joined_s = self.world.now_s + self.world.chance.uniform(0.05, 0.4)
+        self.world.at_time(joined_s, "joins", lambda: self._elect(self._reign))
+
+    def stop_server(self, number: int) -> None:
+        if self.joined_s.pop(number, None) is None:
+            return
+        self.world.note(f"server {number} stops")
+        for client in [client for client in self.clients if client.server == number]:
+            client.close()
+        if self.leader is not None and (self.leader.number == number or len(self.joined) < QUORUM):
+            self.end_leader()
+
+    def set_client_ports(self, are_open: bool) -> None:
+        """Of all servers at once."""
+        self.with_client_ports = set(NUMBERS if are_open else ())
+        if not are_open:
+            self.send_clients_away()
 
     def end_leader(self, is_heard: bool = True) -> None:
         """The next leader has some of the proposals."""
@@ -125,19 +174,36 @@ class Ensemble:
         self.world.note(f"ZooKeeper loses its writes from {first_zxid:#x} on")
         self.log = [store for store in self.log if store.zxid < first_zxid]
 
+    def lose_znode(self, path: bytes) -> None:
+        """The next leader has skipped a txn, and has all later ones. So it sends a DIFF."""
+        self.end_leader()
+        self.world.note(f"ZooKeeper loses {path.decode()}")
+        self.log[-1] = self.log[-1].changed(path, None)
+
     def send_clients_away(self) -> None:
         for client in list(self.clients):
             client.close()
 
     def _elect(self, reign: int) -> None:
-        if reign != self._reign or not self.runs or self.leader is not None:
+        if reign != self._reign or len(self.joined) < QUORUM or self.leader is not None:
             return
         self.epoch += 1
-        self.leader, self.has_quorum = self.world.chance.choice(SERVERS), True
+        self.leader, self.has_quorum = self.world.chance.choice(self.joined), True
+        self._differ()
         self.world.note(f"{self.leader.peer} leads epoch {self.epoch}")
         self.committed[self.epoch << 32] = self.log[-1]
         self._owners, self._touched_s = {}, dict.fromkeys(self.log[-1].sessions, self.world.now_s)
         self._tick(reign)
+
+    def _differ(self) -> None:
+        for path in self.odd_paths:
+            if (node := self.log[-1].nodes.get(path)) and node.pzxid > 1 and self.world.odds(0.5):
+                self.reached["another pzxid"] += 1
+                fewer = path == EMPTIED and node.creates > 0 and self.world.odds(0.5)
+                self.reached["fewer creates"] += fewer
+                self.log[-1] = self.log[-1].changed(
+                    path, node._replace(pzxid=node.pzxid - 1, creates=node.creates - fewer)
+                )
 
     def _tick(self, reign: int) -> None:
         if reign != self._reign:
@@ -157,8 +223,8 @@ class Ensemble:
 
     # ---- sessions and writes
 
-    def new_session_id(self) -> int:
-        return next(self._session_ids)
+    def new_session_id(self, server: int) -> int:
+        return server << 56 | next(self._session_ids)
 
     def touch(self, session: int) -> None:
         self._touched_s[session] = self.world.now_s
@@ -234,8 +300,10 @@ class Ensemble:
             elif self.leader is not None and address == self.leader.peer:
                 Learner(self, machine, protocol)
                 connected.callback(None)
-            elif self.runs and self.has_client_ports and any(address in server.clients for server in SERVERS):
-                protocol.connectionLost()  # after an answer that is not znoded's
+            elif found := [
+                each.number for each in SERVERS if address in each.clients and each.number in self.open_ports
+            ]:
+                Visit(self, machine, protocol, *found)
                 connected.callback(None)
             else:
                 connected.errback(ConnectionRefusedError())

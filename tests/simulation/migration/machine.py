@@ -29,11 +29,12 @@ class MigratingMachine(Machine):
         super()._run(process)
         self._reactor = ProcessReactor(process, partial(self._wants_to_end, process))
         connect = partial(self.simulation.ensemble.connect, self)
-        follower = Follower(self.member, self._reactor, DESCRIBED, connect, self._offload)
-        self.control = Control(self.member, self._reactor, follower, connect, self._offload)
+        parts = self.member.state, self.member.availability, self.member.backend
+        follower = Follower(*parts, self.member.migration, self._reactor, DESCRIBED, connect, self._offload)
+        self.control = Control(*parts, self.member.migration.notes, self._reactor, follower, connect, self._offload)
 
-    def make_replica(self, config, reactor, member, on_fatal):
-        replica = super().make_replica(config, reactor, member, on_fatal)
+    def make_replica(self, config, reactor, application, on_fatal):
+        replica = super().make_replica(config, reactor, application, on_fatal)
         replica.decided = self.simulation.cell_expires
         return replica
 
@@ -51,8 +52,8 @@ class MigratingMachine(Machine):
 
     def _look(self) -> None:
         super()._look()
-        if self.member.serving and not self._is_started:
+        if self.member.availability.serving and not self._is_started:
             self._is_started = True
             self.process.at(0, self.control.start, "control")
-        if self.has_entered and self.member.serving:
+        if self.has_entered and self.member.availability.serving:
             self.simulation.look_at(self)

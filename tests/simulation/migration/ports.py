@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import struct
 from collections import deque
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from tests.jute.factory import frame, i4, i8, string
 from tests.simulation.line import Line
 from tests.simulation.migration.store import Store
+from tests.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import require
 from znoded.jute.errors import ErrorCode
 from znoded.jute.frames import FrameSplitter
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 HARMLESS_TRUNC_ODDS = 0.1
 #: A snapshot begins up to so many txns before its end.
 FUZZY_TXNS = 8
+TIMEOUT_MS_MOST = 20 * TICK_MS
+NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 _TOUCH = struct.Struct(">qi")
 
 
@@ -127,11 +131,30 @@ class Learner(Line):
         return b"".join([*parts, string(b"/"), string(b"BenWasHere")])
 
 
+class Visit(Line):
+    """A member's connection to an old client port: a four-letter word, or a session."""
+
+    def __init__(self, ensemble: Ensemble, machine: Machine, protocol: Any, server: int) -> None:
+        self._port = ClientPort(ensemble, server)
+        self._port.makeConnection(SimpleNamespace(write=self.send, loseConnection=self.give_up))
+        gone = self._port.connectionLost
+        super().__init__(ensemble.world, machine.process, protocol, machine.number, 0, self._deliver, gone)
+
+    def _deliver(self, data: bytes) -> None:
+        port = self._port
+        if not data[:4].isalpha() or port.session:
+            port.dataReceived(data)
+        elif port in port.ensemble.clients:
+            mode = port.ensemble.mode_of(port.server)
+            self.send(b"Zookeeper version: 3.9.5\nMode: %s\n" % mode.encode() if mode else NOT_SERVING)
+            port.close()
+
+
 class ClientPort:
     """A client's connection at an old server. It takes one request at a time, and has no watches."""
 
-    def __init__(self, ensemble: Ensemble) -> None:
-        self.ensemble, self.session = ensemble, 0
+    def __init__(self, ensemble: Ensemble, server: int) -> None:
+        self.ensemble, self.server, self.session = ensemble, server, 0
         self._splitter = FrameSplitter(1 << 20)
         self._waiting: deque[bytes] = deque()
         self._is_busy = False
@@ -155,7 +178,7 @@ class ClientPort:
     def _go_on(self) -> None:
         while self._waiting and not self._is_busy and self in self.ensemble.clients:
             reader = Reader(self._waiting.popleft())
-            if not self.ensemble.serves_clients:
+            if not self.ensemble.serves_clients(self.server):
                 self.close()
             elif self.session:
                 self._request(reader.int(), reader.int(), reader)
@@ -165,10 +188,11 @@ class ClientPort:
     def _handshake(self, reader: Reader) -> None:
         ensemble = self.ensemble
         _, seen_zxid, timeout_ms, session = reader.int(), reader.long(), reader.int(), reader.long()
+        timeout_ms = min(timeout_ms, TIMEOUT_MS_MOST)
         if seen_zxid > ensemble.zxid:
             self.close()
         elif not session:
-            self.session, self._is_busy = ensemble.new_session_id(), True
+            self.session, self._is_busy = ensemble.new_session_id(self.server), True
             ensemble.propose(
                 self, self.session, 0, Op.CREATE_SESSION, i4(timeout_ms), lambda _: self._accept(timeout_ms)
             )
@@ -186,10 +210,8 @@ class ClientPort:
         ensemble.touch(self.session)
         if op in (Op.PING, Op.SYNC):
             self._reply(xid, ensemble.zxid, 0, record)
-        elif op == Op.GET_DATA:
-            store, path = ensemble.log[-1], reader.ustring()
-            found = (0, store.served(path)) if path in store.nodes else (ErrorCode.NO_NODE, b"")
-            self._reply(xid, ensemble.zxid, *found)
+        elif op in (Op.GET_DATA, Op.GET_ACL, Op.GET_CHILDREN):
+            self._reply(xid, ensemble.zxid, *ensemble.log[-1].read(op, reader.ustring()))
         else:
             self._is_busy = True
             ensemble.propose(self, self.session, xid, op, record, lambda store: self._written(xid, store))

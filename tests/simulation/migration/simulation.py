@@ -6,17 +6,21 @@ M2  members that have applied the same entries are the same
 M3  a write is forwarded at most once, takes effect at most once, and an acknowledged one stays
 M4  the cell diverges if ZooKeeper has lost a write that it has, and only then
 M5  no link, no clients: the cell does not go on answering a session that ZooKeeper has ended
-M6  zxids only grow, there and back, and the lock has one holder
+M6  zxids only grow, there and back, and the lock has one holder; no znode's pzxid or count of creates goes back
+M7  a check blocks its step unless it is the one that is waived, and `verify` finds no loss where there is none
 X6  without trouble no session expires, in any step
-and those of every simulation: Raft's, the order of replies, watches (X7), linearizable writes and synced reads (R1).
+and those of every simulation: Raft's, the order of replies, watches (X7), linearizable writes and synced reads (R1),
+and those of proxies (P1 to P4).
 """
 
 from __future__ import annotations
 
 import random
 import secrets
-import tempfile
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
+from operator import sub
 from pathlib import Path
 from unittest.mock import patch
 
@@ -25,11 +29,12 @@ from tests.simulation.calls import Call
 from tests.simulation.client import REGISTERS, Client
 from tests.simulation.line import Line
 from tests.simulation.linearizability import is_linearizable, operations
-from tests.simulation.machine import quick_directory
 from tests.simulation.migration.client import JOURNAL, LOCK, MovingClient
-from tests.simulation.migration.ensemble import Ensemble
+from tests.simulation.migration.ensemble import EMPTIED, Ensemble
 from tests.simulation.migration.machine import MigratingMachine
-from tests.simulation.migration.steps import Operator
+from tests.simulation.migration.steps import LOST, QUIET, Operator
+from tests.simulation.proxies import Server
+from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.reference import State
 from tests.simulation.simulation import Simulation
 from tests.simulation.trouble import Trouble
@@ -39,21 +44,24 @@ from znoded.config import Config
 from znoded.config.schema import MigrateConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
+from znoded.migrate import control
 from znoded.tree.commands import HEAD
-from znoded.tree.migration.state import Migration, Phase
+from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
 from znoded.tree.tree import Tree
-from znoded.tree.znode import czxid_of
+from znoded.tree.znode import czxid_of, pzxid_of, with_creates
 
-CALM_ODDS = 0.15
+CALM_ODDS, ODD_SERVERS_ODDS, PROXY_TROUBLE_ODDS = 0.15, 0.5, 0.25
+#: Runs are short, so digests are compared more often than in the product.
+DIGEST_CHECK_S = 1.5
 ZOOKEEPER_TROUBLE_S = 0.7
 #: How long a member may need to learn that the link is down: half a timeout, and then the log or its loss of a leader.
 NOTICE_S = 5.0
-PZXID_BYTES = 8
 
 
 class MigrationSimulation(Simulation):
     module = "tests.simulation.migration"
-    may_have_proxies = False
+    may_have_tenant = settings_may_differ = False
+    may_have_operations = False
 
     def __init__(self, seed: int, directory: Path, show: bool = False) -> None:
         super().__init__(seed, directory, show)
@@ -61,6 +69,8 @@ class MigrationSimulation(Simulation):
         self.ensemble = Ensemble(self.world, self.reached, self._zookeeper_expires)
         self.clients = [MovingClient(self, number) for number in range(1, self.trouble.clients + 1)]
         self.has_trouble = not self.world.odds(CALM_ODDS)
+        if self.world.odds(ODD_SERVERS_ODDS):
+            self.ensemble.odd_paths = (EMPTIED, JOURNAL, REGISTERS[0])
         #: The odds that a client's next connection goes to an old server.
         self.share_of_old_addresses = 1.0
         #: From then on the clients' history cannot be explained.
@@ -70,19 +80,20 @@ class MigrationSimulation(Simulation):
         self._index = 0
         self._states: dict[int, object] = {}
         self._looked_at: dict[int, tuple[object, int]] = {}
+        self._counts: dict[tuple[bytes, int], tuple[int, int]] = {}
         self._ended: set[int] = set()
         self._troubles = 0
 
     def _drawn_trouble(self) -> Trouble:
         """The members stay the same, and no bit flips."""
         drawn = Trouble.drawn(self.chance)
-        return replace(drawn, change=0, flip=0, pause_s=self.chance.choice((0.2, 0.6)), think_s=0.15)
+        return replace(drawn, change=0, flip=0, burst=0, pause_s=self.chance.choice((0.2, 0.6)), think_s=0.15)
 
     def config_of(self, number: int) -> Config:
         return replace(super().config_of(number), migrate=MigrateConfig("zoo.cfg"))
 
-    def _machine(self, number: int) -> MigratingMachine:
-        machine = MigratingMachine(self, number)
+    def _machine(self, number: int, kind: type[MigratingMachine] = MigratingMachine) -> MigratingMachine:
+        machine = kind(self, number)
         machine.rate, machine.disk.write_s = self.chance.uniform(1 / self.trouble.skew, 1.0), self.trouble.write_s
         return machine
 
@@ -90,26 +101,47 @@ class MigrationSimulation(Simulation):
     def phase(self) -> Phase | None:
         return self.migration.phase if self.migration else None
 
+    @property
+    def odds_of_an_old_server(self) -> float:
+        return self.share_of_old_addresses
+
     # ---- the run
 
     def _run(self) -> None:
         # Not from the world's chance, so that the seeds of the other simulations keep their runs.
-        with patch.object(secrets, "randbits", random.Random(self.seed).getrandbits):
+        with (
+            patch.object(secrets, "randbits", random.Random(self.seed).getrandbits),
+            patch.object(control, "DIGEST_CHECK_S", DIGEST_CHECK_S),
+        ):
             self.ensemble.start()
-            self.ensemble.write(Op.CREATE, calls.create(JOURNAL, b"").record)
+            self._fill()
             for client in self.clients:
                 client.start()
             self.let_pass(0.5)
             for machine in self.machines.values():
                 machine.start()
             self.is_calm = True
-            Operator(self).migrate()
+            self.proxies.start()
+            self._migrate()
             self.calm_down()
-            self._await("leader", self._has_leader)
-            self._await("equal members", self._settles)
-            self._check_end()
+            self._finish()
+
+    def _migrate(self) -> None:
+        Operator(self).migrate()
+
+    def _finish(self) -> None:
+        self._await("leader", self._has_leader)
+        self._await("equal members", self._settles)
+        self._check_end()
+
+    def _fill(self) -> None:
+        writes = [calls.create(JOURNAL, b""), calls.create(EMPTIED, b"")]
+        writes += 3 * [calls.create(EMPTIED + b"/child", b""), calls.delete(EMPTIED + b"/child")]
+        for call in writes:
+            self.ensemble.write(call.op, call.record)
 
     def _tidy(self) -> None:
+        self.proxies.tidy()
         for machine in self.machines.values():
             if not machine.runs:
                 machine.start()
@@ -135,13 +167,15 @@ class MigrationSimulation(Simulation):
         """One piece of trouble, at either side."""
         if self.is_calm:
             return
-        if self.world.odds(self.trouble.pause_s / (self.trouble.pause_s + ZOOKEEPER_TROUBLE_S)):
+        if self.proxies.hosts and self.world.odds(PROXY_TROUBLE_ODDS):
+            self.proxies.strike()
+        elif self.world.odds(self.trouble.pause_s / (self.trouble.pause_s + ZOOKEEPER_TROUBLE_S)):
             self._trouble_zookeeper()
         else:
             self._trouble_cell()
 
     def _trouble_zookeeper(self) -> None:
-        ensemble, chance, kind = self.ensemble, self.chance, self.chance.randrange(7)
+        ensemble, chance, kind = self.ensemble, self.chance, self.chance.randrange(8)
         if kind == 0 and ensemble.leader:
             self.reached[f"ZooKeeper's leader dies in phase {self.phase and self.phase.name}"] += 1
             ensemble.end_leader(is_heard=self.world.odds(0.7))
@@ -153,6 +187,8 @@ class MigrationSimulation(Simulation):
             chance.choice(ensemble.learners).break_off()
         elif kind == 4 and ensemble.learners:
             chance.choice(ensemble.learners).delay(chance.uniform(0.1, 1.8), to_cell=self.world.odds(0.5))
+        elif kind == 5:
+            chance.choice(self.clients).abandon_session()
         else:
             ensemble.cut_off.clear()
 
@@ -167,9 +203,34 @@ class MigrationSimulation(Simulation):
         if not self.is_calm:
             self.reached[f"a member ends in phase {self.phase and self.phase.name}"] += 1
 
+    # ---- proxies
+
+    def proxy_began(self, host: ProxyHost) -> None:
+        """The reference takes a zxid for a log index; `look_at` stands in for it."""
+        host.tree.observe = host.tree.loaded = None
+        host.member.migration.changed.add(
+            partial(self.world.at, 0, "looks at a proxy", partial(self._look_at_proxy, host))
+        )
+
+    def _look_at_proxy(self, host: ProxyHost) -> None:
+        if host.serves:
+            self.look_at(host)
+
+    def line(self, machine: Server, frame: Callable[[bytes], None], closed: Callable[[], None]) -> Line:
+        line = super().line(machine, frame, closed)
+        if isinstance(machine, ProxyHost):
+            line.closing = partial(self._proxy_closes, machine, line)
+        return line
+
+    def _proxy_closes(self, host: ProxyHost, line: Line) -> None:
+        """The end of a link, a session that went to an old server, and a retreat are reasons too."""
+        migration, session = host.tree.migration, host.tree.sessions.get(line.connection.session_id)
+        if migration is None or session is None or (session.sequence != ELSEWHERE and migration.own_config is None):
+            self.proxies.witness.closes(host, line)
+
     # ---- what members have
 
-    def look_at(self, machine: MigratingMachine) -> None:
+    def look_at(self, machine: Server) -> None:
         tree = machine.tree
         index, migration = tree.zxid - tree.base, tree.migration
         if self._looked_at.get(machine.number) == (tree, index):
@@ -186,6 +247,7 @@ class MigrationSimulation(Simulation):
         self.migration = now
         if before is None or now is None or (before.phase, before.is_up) != (now.phase, now.is_up):
             self.world.note(f"at {self._index}: phase {self.phase and self.phase.name}, link up: {now and now.is_up}")
+        self._check_counts(tree)
         if now is None or now.phase in (Phase.OWN, Phase.FROZEN):
             return
         require(now.phase is Phase.FOLLOWING or self.has_lost_writes, "M4", now.reason.decode())
@@ -196,16 +258,33 @@ class MigrationSimulation(Simulation):
             require(store is not None, "M1", f"ZooKeeper never committed {now.legacy_zxid:#x}")
             ours = {path: node for path, node in tree.nodes.items() if not path.startswith(b"/zookeeper")}
             theirs = {path: store.served(path) for path in store.nodes if not path.startswith(b"/zookeeper")}
-            if not self.ensemble.has_digests:  # nothing tells of an ephemeral that went while a snapshot was written
-                ours[b"/"], theirs[b"/"] = ours[b"/"][:-PZXID_BYTES], theirs[b"/"][:-PZXID_BYTES]
+            # Without digests nothing tells of an ephemeral that went while a snapshot was written.
+            for path in (*self.ensemble.odd_paths, *[b"/"] * (not self.ensemble.has_digests)):
+                if path in ours and path in theirs:
+                    ours[path], theirs[path] = (with_creates(each[path], 0, 0) for each in (ours, theirs))
+            if self.has_lost_writes:  # until the digest is compared
+                for path in (QUIET, LOST):
+                    ours[path] = theirs[path] = b""
             differing = sorted(path for path in ours.keys() | theirs.keys() if ours.get(path) != theirs.get(path))
             require(not differing, "M1", f"at {now.legacy_zxid:#x} the cell has other {differing}")
             require(tree.sessions.keys() == store.sessions.keys(), "M1", f"other sessions at {now.legacy_zxid:#x}")
+
+    def _check_counts(self, tree: Tree) -> None:
+        for path in () if self.has_lost_writes else tree.nodes.keys() & {b"/", *self.ensemble.odd_paths}:
+            znode, counts = (path, czxid_of(tree.nodes[path])), (tree.created.get(path, 0), pzxid_of(tree.nodes[path]))
+            before = self._counts.get(znode, counts)
+            require(min(map(sub, counts, before)) >= 0, "M6", f"{path.decode()} goes back from {before} to {counts}")
+            self._counts[znode] = counts
 
     # ---- what clients see
 
     def attached(self, client: Client, line: Line) -> None:
         self.reached["attach at ZooKeeper" if client.is_at_zookeeper else "attach at the cell"] += 1
+        self.reached["attach at a proxy"] += line.machine_number in self.proxies.hosts
+
+    def abandoned(self, client: Client) -> None:
+        self.reached["abandoned session"] += 1
+        self._ended.add(client.session_id)
 
     def sent(self, client: Client, call: Call) -> None:
         if call.op == Op.CLOSE_SESSION:
@@ -254,20 +333,16 @@ class MigrationSimulation(Simulation):
         trees = [machine.tree for machine in self.machines.values()]
         oldest = max(tree.history.oldest for tree in trees)
         require(all(state(tree, oldest) == state(trees[0], oldest) for tree in trees), "M2", "the members differ")
+        self.proxies.check_end(self.machines[1])
+        self._check_history({path: czxid_of(node) for path, node in trees[0].nodes.items()})
+
+    def _check_history(self, czxids: dict[bytes, int]) -> None:
+        """`czxids` are those of the side that serves in the end."""
         if self.has_lost_writes:
             return
         for path in REGISTERS:
             require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
         for call in self.calls:
             if call.path.startswith(JOURNAL) and call.is_done and not call.error:
-                node = trees[0].nodes.get(call.path)
-                require(node is not None and czxid_of(node) == call.zxid, "M3", f"{call}, and it is lost")
+                require(czxids.get(call.path) == call.zxid, "M3", f"{call}, and it is lost")
                 self.reached["acknowledged and kept"] += 1
-
-
-def run(seed: int, show: bool = False) -> MigrationSimulation:
-    """Run one seed on a directory that is gone afterwards."""
-    with tempfile.TemporaryDirectory(dir=quick_directory()) as directory:
-        simulation = MigrationSimulation(seed, Path(directory), show)
-        simulation.run()
-        return simulation

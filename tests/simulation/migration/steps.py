@@ -10,12 +10,15 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.simulation import calls
+from tests.simulation.migration.ensemble import EMPTIED, NUMBERS
 from tests.simulation.migration.machine import MigratingMachine
 from tests.simulation.migration.store import Store
 from tests.simulation.simulation import RECOVERY_S
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import Op
+from znoded.migrate.checks import Check
 from znoded.migrate.control import Control, OutcomeUnknown, StepRefused
+from znoded.migrate.errors import shown
 from znoded.tree.migration.state import Phase
 
 if TYPE_CHECKING:
@@ -30,6 +33,8 @@ OUTAGE_S = 6.0
 OUTLASTS_SESSIONS_S = 5.0
 #: How long a step is tried under trouble.
 PATIENCE_S = 3.0
+#: With these, a cutover finds an open port.
+SEE_PORTS = {Check.PORTS_CLOSED, Check.MEMBERS, Check.LINK}
 #: Nobody else writes below it, so that no later write covers the loss of its child.
 QUIET, LOST = b"/quiet", b"/quiet/lost"
 
@@ -48,6 +53,12 @@ class Operator:
         self._step("follow", self._is_following)
         self._move(0.5)
         self._dwell()
+        if self._world.odds(0.5):
+            self._verify()
+        if self._world.odds(0.2):
+            self._step("retreat", lambda: simulation.migration.own_config is not None, Control.retreat)
+            self._dwell()
+            self._step("end of a retreat", lambda: simulation.migration.own_config is None, Control.follow)
         if simulation.has_trouble and self._world.odds(OUTAGE_ODDS):
             self._lose_the_link_for_long()
         if self._world.odds(LOSS_ODDS) and not self._follows_after_a_loss():
@@ -55,7 +66,7 @@ class Operator:
         self._switch()
         ending = self._chance.choice(("finish", "abort", "go back", "go back"))
         if ending == "finish":
-            self._step("finish", lambda: simulation.phase is None, Control.finish)
+            self._step("finish", lambda: simulation.phase is None, partial(Control.finish, waive={Check.STRAY_WRITES}))
         elif ending == "abort":
             self._freeze()
             self._step("abort", lambda: simulation.phase is Phase.OWN, Control.thaw)
@@ -63,28 +74,45 @@ class Operator:
             self._go_back()
         self._dwell()
         simulation.share_of_old_addresses = 0.0  # the checks at the end look at the cell
-        ensemble.has_client_ports = False
-        ensemble.send_clients_away()
+        ensemble.set_client_ports(False)
 
     def _switch(self) -> None:
         simulation, ensemble = self._simulation, self._ensemble
         self._move(0.0)
         if self._world.odds(0.3):
-            self._ask(Control.cutover)
+            self._ask(partial(Control.cutover, waive=set(Check) - SEE_PORTS))
             simulation.let_pass(0.5)
-            require(simulation.phase is Phase.FOLLOWING, "M1", "a cutover while the old client ports are open")
             simulation.let_pass(RECOVERY_S, lambda: not self._is_busy() or simulation.calm_down())
-        ensemble.has_client_ports = False
-        ensemble.send_clients_away()
+            require(simulation.phase is Phase.FOLLOWING, "M7", "a cutover while the old client ports are open")
+            simulation.reached["other checks waived"] += 1
+        ensemble.set_client_ports(False)
         if not simulation.has_trouble:
             simulation.let_pass(OUTLASTS_SESSIONS_S)
-        self._step("cutover", lambda: simulation.phase is Phase.OWN, Control.cutover, self._strike_at_the_marker)
+        waived = {Check.SESSIONS} if self._world.odds(0.3) else set()
+        cutover = partial(Control.cutover, waive=waived)
+        self._step("cutover", lambda: simulation.phase is Phase.OWN, cutover, self._strike_at_the_marker)
+        simulation.reached["sessions waived"] += bool(waived)
         self._dwell()
         require(not simulation.migration.stray_writes, "M1", "an alarm, and nobody wrote at ZooKeeper")
         if self._world.odds(0.3):
             self._write_at_zookeeper(b"/stray%d" % ensemble.epoch)
             self._step("alarm", lambda: simulation.migration.stray_writes > 0)
         ensemble.stop()
+
+    def _verify(self) -> None:
+        """Until it has read every old server. Only a count of creates is a reason to fail."""
+        compared = []
+
+        async def verify(control: Control) -> None:
+            verdict = await control.verify()
+            for check, text in verdict.problems:
+                is_right = "not compared" in text or f"less creates below {shown(EMPTIED)}" in text
+                require(is_right or check not in (Check.DIGEST, Check.OLD_SERVERS), "M7", text)
+            if all(f"old server {number} was compared" in verdict.notes for number in NUMBERS):
+                compared.append(True)
+            self._simulation.reached["harmless difference"] += any("no write is lost" in each for each in verdict.notes)
+
+        self._step("verify", lambda: bool(compared), verify)
 
     def _strike_at_the_marker(self) -> None:
         migration = self._simulation.migration
@@ -96,7 +124,7 @@ class Operator:
 
     def _freeze(self) -> None:
         async def export(control: Control) -> None:
-            zxid = (await control.freeze())["zxid"]
+            zxid = (await control.freeze({Check.STRAY_WRITES}))["zxid"]
             self._export = Store.exported(zxid, control.snapshot(zxid))
 
         self._export = None
@@ -106,10 +134,9 @@ class Operator:
     def _go_back(self) -> None:
         simulation, ensemble = self._simulation, self._ensemble
         self._freeze()
-        ensemble.closed_s.clear()
         ensemble.start(self._export)
         self._step("go back", self._is_following)
-        ensemble.has_client_ports = True
+        ensemble.set_client_ports(True)
         self._move(0.5)
         self._dwell()
         if self._world.odds(0.3):
@@ -133,11 +160,15 @@ class Operator:
         zxid = self._write_at_zookeeper(LOST)
         self._step("take the write", lambda: self._is_following() and simulation.migration.legacy_zxid >= zxid)
         simulation.has_lost_writes = True
-        ensemble.lose_writes(zxid)
-        if self._world.odds(0.5):  # nobody writes, and the next leader answers TRUNC
-            ensemble.has_client_ports = False
+        if ensemble.has_digests and self._world.odds(0.4):
+            simulation.reached["skipped txn"] += 1
+            ensemble.lose_znode(LOST)
+            self._write_at_zookeeper(b"/later")
+        else:
+            ensemble.lose_writes(zxid)
+            ensemble.set_client_ports(self._world.odds(0.5))  # if nobody writes, the next leader answers TRUNC
         self._step("diverge", lambda: simulation.phase is Phase.DIVERGED)
-        ensemble.has_client_ports = True
+        ensemble.set_client_ports(True)
         self._dwell()
         require(simulation.phase is Phase.DIVERGED, "M4", "the cell goes on by itself")
         keeps_ours = self._world.odds(0.5)

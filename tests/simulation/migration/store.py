@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from copy import copy
 from typing import NamedTuple
 
 from tests.jute.factory import i4, i8, string, strings
@@ -62,6 +63,12 @@ class Store:
         nodes = {path: Node(node[4:STAT_AT], *STORED_STAT.unpack(node[STAT_AT:])) for path, node in state.nodes.items()}
         return cls(zxid, nodes, state.sessions)
 
+    def changed(self, path: bytes, node: Node | None) -> Store:
+        """As a server has it whose replay of the same txns came to another znode here, or to none."""
+        store = copy(self)
+        store.nodes = {each: own for each, own in {**self.nodes, path: node}.items() if own is not None}
+        return store
+
     def children(self, parent: bytes) -> list[bytes]:
         return [path for path in self.nodes if path != b"/" and parent_of(path) == parent]
 
@@ -73,6 +80,14 @@ class Store:
             *node[1:6], 2 * node.creates - count, node.aversion, node.owner, len(node.data), count, node.pzxid
         )
         return string(node.data) + stat
+
+    def read(self, op: int, path: bytes) -> tuple[int, bytes]:
+        """The error and the body of the reply."""
+        if path not in self.nodes:
+            return ErrorCode.NO_NODE, b""
+        if op == Op.GET_CHILDREN:
+            return 0, strings(*(child.rpartition(b"/")[2] for child in self.children(path)))
+        return 0, OPEN_ACL + self.served(path)[-STAT.size :] if op == Op.GET_ACL else self.served(path)
 
     def after(
         self, zxid: int, time_ms: int, session: int, cxid: int, op: int, record: bytes, error: int, has_digest: bool

@@ -3,23 +3,32 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
-from tests.simulation.migration.simulation import run
+from tests.simulation.migration.in_place import is_in_place
+from tests.simulation.migration.runs import run
 from tests.zab_raft.core.history import Violation
-from znoded.migrate import link, resync
+from znoded.migrate import comparison, link, resync
+from znoded.migrate.differences import Kind, differences
 from znoded.migrate.follower import Follower
+from znoded.migrate.in_place import steps
+from znoded.migrate.in_place.steps import Action, next_step
 from znoded.tree.migration import apply
 
+#: By hand and in place, each with proxies and without.
+SEEDS = (0, 2, 7, 9, 11, 12, 14, 19)
 
-@pytest.mark.parametrize("seed", range(8))
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
 
 
-def test_the_same_seed_is_the_same_run_to_the_byte() -> None:
-    assert run(1).world.digest.digest() == run(1).world.digest.digest()
+@pytest.mark.parametrize("seed", [2, 19])
+def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
+    assert run(seed).world.digest.digest() == run(seed).world.digest.digest()
 
 
 @pytest.mark.slow
@@ -28,34 +37,69 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "cutover", "finish", "abort", "go back", "second cutover", "alarm", "diverge", "force", "discard",
         "trouble at the marker", "switch called off", "DIFF", "SNAP onto a tree", "TRUNC", "harmless TRUNC",
         "leader without a quorum", "cut off from ZooKeeper", "session moved", "snapshot", "expired", "lock taken",
-        "follow after an outage",
+        "follow after an outage", "attach at a proxy", "abandoned session", "retreat", "verify", "another pzxid",
+        "fewer creates", "harmless difference", "skipped txn", "sessions waived", "other checks waived",
+        "undo in phase FOLLOWING", "undo in phase OWN", "killed at RESTART_ZOOKEEPER", "killed at EXPORT",
+        *(action.name for action in Action),
         "notification", "acknowledged and kept", "ZooKeeper's leader dies in phase FOLLOWING",
         *(f"a member ends in phase {phase}" for phase in ("FOLLOWING", "OWN", "FROZEN", "DIVERGED")),
     }  # fmt: skip
     reached: Counter[str] = Counter()
     for seed in range(200):
         reached += run(seed).reached
-        if wanted <= reached.keys():
+        if wanted <= (+reached).keys():
             break
     assert not wanted - reached.keys()
 
 
-def run_seeds(count: int) -> None:
+def run_seeds(count: int, in_place: bool) -> None:
     for seed in range(count):
-        run(seed)
+        if is_in_place(seed) == in_place:
+            run(seed)
+
+
+def _harmless_is_lost(*arguments):
+    return (each._replace(kind=Kind.LOST_WRITE) for each in differences(*arguments))
+
+
+def _no_loss(*arguments, **options):
+    return (each for each in differences(*arguments, **options) if each.kind is not Kind.LOST_WRITE)
+
+
+def _keeps_old_data(machine, cluster, is_undo):
+    """It takes the data from before the cutover for the export."""
+    step = next_step(replace(machine, has_data=False), cluster, is_undo)
+    if step.action is Action.EXPORT and cluster.phase == "frozen":
+        return next_step(replace(machine, exported_zxid=cluster.zxid), cluster, is_undo)
+    return step
 
 
 FAULTS = {
-    "a snapshot is taken unseen": (resync, "_losses", lambda *_: iter(())),
+    "a snapshot is taken unseen": (resync, "differences", _no_loss),
     "a silent link is kept": (link.Link, "tick", lambda *_: None),
     "sessions are not reported": (Follower, "take_heard", lambda self: ()),
     "held writes are dropped": (apply._Entry, "_release", lambda self: iter(())),
+    "another pzxid is a lost write": (comparison, "differences", _harmless_is_lost),
+    "a snapshot lowers the counts": (resync, "_keep_ours", lambda *_: None),
+}
+FAULTS_IN_PLACE = {
+    "no turn waits for a server to rejoin": (steps, "SERVING_MODES", (*steps.SERVING_MODES, "")),
+    "an undo keeps outdated data": (steps, "next_step", _keeps_old_data),
+}
+#: What a run needs to meet a fault. The test makes that certain, so that it need not try many seeds.
+NEEDED = {
+    "a snapshot is taken unseen": ("simulation.CALM_ODDS", "steps.LOSS_ODDS"),
+    "sessions are not reported": ("simulation.CALM_ODDS",),
+    "another pzxid is a lost write": ("simulation.ODD_SERVERS_ODDS",),
+    "a snapshot lowers the counts": ("simulation.ODD_SERVERS_ODDS",),
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", [*FAULTS, *FAULTS_IN_PLACE])
 def test_a_planted_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(*FAULTS[fault])
+    monkeypatch.setattr(*(FAULTS | FAULTS_IN_PLACE)[fault])
+    for odds in NEEDED.get(fault, ()):
+        monkeypatch.setattr(f"tests.simulation.migration.{odds}", 1.0)
     with pytest.raises(Violation):
-        run_seeds(60)
+        run_seeds(200, fault in FAULTS_IN_PLACE)

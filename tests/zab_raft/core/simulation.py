@@ -463,11 +463,13 @@ class Simulation:
         if leader is None:
             return
         peer = self.chance.choice(sorted(self.members))
-        report = self.chance.randrange(4)
+        report = self.chance.randrange(5)
         if report == 0:
             self._asked(leader, f"{peer} is unreachable", lambda node: node.unreachable(peer))
         elif report == 1:
             self._asked(leader, f"snapshot to {peer} goes on", lambda node: node.snapshot_progressed(peer))
+        elif report == 4:
+            self._asked(leader, f"notices to {peer} are delayed", lambda node: node.delay_commit_notices({peer}))
         else:
             delivered = report == 2
             self._asked(leader, f"snapshot to {peer} {delivered}", lambda node: node.snapshot_finished(peer, delivered))

@@ -155,3 +155,18 @@ def test_a_progress_says_what_it_is() -> None:
     progress = new_progress()
     progress.sent(0, 0, 0)
     assert str(progress) == "probe paused match=0 next=1 in_flight=0"
+
+
+def test_a_probe_carries_its_entries_only_once() -> None:
+    progress = Progress(5, Inflights(4, 1000), recently_active=True)
+    assert progress.takes_entries
+    progress.sent(8, 100, 0)
+    progress.heartbeat_answered()
+    assert progress.may_send
+    assert not progress.takes_entries
+    progress.rejected(4, 2)
+    assert progress.takes_entries
+    progress.sent(8, 100, 0)
+    progress.acknowledged(2)
+    progress.become_replicate()
+    assert progress.takes_entries

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.zab_raft.core.cell import Cell, Filter
+from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail, Reason, Refused
 from znoded.zab_raft.core.messages import (
@@ -433,3 +434,68 @@ def test_s14_the_same_calls_give_the_same_messages() -> None:
         return cell.notes
 
     assert run() == run()
+
+
+def test_a_commit_notice_is_not_answered_but_a_repeated_question_is() -> None:
+    cell = Cell()
+    cell.elect(1)
+    cell.propose(1, b"a")
+    cell.deliver()
+    cell.take(lambda message: message.sender == 3)
+    cell.settle()
+    assert cell.members[3].commands == [b"a"]
+    assert cell[1].progress[3].match_index == 1
+    cell.tick(1)
+    cell.settle()
+    assert cell[1].progress[3].match_index == 2
+
+
+def test_a_probe_that_tells_of_a_commit_is_answered() -> None:
+    """Also if an earlier leader was told that the log reaches so far."""
+    cell = Cell()
+    cell.step(AppendRequest(1, 3, 1, 0, 0, (command(1, 1),), 0))
+    cell.take()
+    cell.step(AppendRequest(2, 3, 2, 1, 1, (), 1))
+    assert cell.take() == [AppendResponse(3, 2, 2, 1)]
+
+
+def test_a_read_round_does_not_repeat_appends_that_are_under_way() -> None:
+    cell = Cell()
+    cell.elect(1)
+    cell.tick(1)
+    cell.settle()
+    cell.propose(1, b"a")
+    cell.take()
+    cell.do(1, lambda node: node.read_index(7))
+    cell.deliver()
+    cell.deliver()
+    assert not appends(cell.take())
+
+
+def test_a_delayed_commit_notice_is_sent_when_the_delay_ends() -> None:
+    cell = Cell()
+    cell.elect(1).delay_commit_notices({3})
+    cell.propose(1, b"a")
+    cell.settle()
+    assert [member.commands for member in cell.members.values()] == [[b"a"], [b"a"], []]
+    cell.do(1, lambda node: node.delay_commit_notices(()))
+    cell.settle()
+    assert cell.members[3].commands == [b"a"]
+
+
+def test_a_follower_that_asks_for_a_read_gets_its_delayed_commit_notice() -> None:
+    cell = Cell()
+    cell.elect(1).delay_commit_notices({3})
+    cell.propose(1, b"a")
+    cell.settle()
+    cell.do(3, lambda node: node.read_index(7))
+    cell.settle()
+    assert cell.members[3].commands == [b"a"]
+
+
+def test_the_commit_notice_of_a_removal_is_not_delayed() -> None:
+    cell = Cell()
+    cell.elect(1).delay_commit_notices({2, 3})
+    cell.do(1, lambda node: node.propose_change(ConfChange(ChangeKind.SIMPLE, (Step(StepKind.REMOVE, 1),))))
+    cell.settle()
+    assert cell[2].configuration.voters == cell[3].configuration.voters == {2, 3}

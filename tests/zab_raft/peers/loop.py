@@ -9,7 +9,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.epollreactor import EPollReactor
 
 from znoded.zab_raft.core.messages import InstallSnapshot
@@ -54,6 +54,11 @@ class Loop:
         for _ in range(20):
             self.reactor.iterate(0)
 
+    def close(self) -> None:
+        """Twisted never closes a reactor's own descriptors, and `select` in a later test takes none above 1023."""
+        self.reactor.waker.connectionLost(None)
+        self.reactor._poller.close()
+
 
 class Handler:
     """Records what the connections tell."""
@@ -77,8 +82,8 @@ class Handler:
     def unreachable(self, raft_id: int) -> None:
         self.events.append(("unreachable", raft_id))
 
-    def welcome(self, number: int) -> Welcome | None:
-        return self.roster.get(number)
+    def welcome(self, other: Identity, seed: object) -> Welcome | None:
+        return self.roster.get(other.number)
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
         return self.wants
@@ -147,6 +152,10 @@ class Member:
     @property
     def raft_id(self) -> int:
         return self.peers.identity.raft_id
+
+    def enter(self, table: Table) -> Deferred[Any]:
+        """What it decides as an empty member; None if it is stopped first."""
+        return self.peers.enter_cell(table).addErrback(lambda failure: failure.trap(CancelledError) and None)
 
     def stop(self) -> None:
         if not self._stopped:

@@ -14,12 +14,14 @@ from znoded.zab_raft.peers.bootstrap import (
     Found,
     Join,
     Seeded,
+    SeedMark,
     Table,
     Wait,
     Welcome,
     decide,
     decode_answer,
     encode_answer,
+    seed_in,
 )
 
 SAME = Blank(b"digest")
@@ -40,7 +42,7 @@ LATER = WELCOME._replace(raft_id=4, founding=False)
         (
             1,
             {2: SAME, 3: Blank(b"another")},
-            Wait("cell.members in the configuration of member 3 differs from this member's"),
+            Wait("cluster.members in the configuration of member 3 differs from this member's"),
         ),
         (3, {1: WELCOME}, Join(WELCOME)),
         (1, {2: SAME, 3: WELCOME}, Join(WELCOME)),
@@ -54,6 +56,19 @@ LATER = WELCOME._replace(raft_id=4, founding=False)
 )
 def test_what_the_answers_mean(number: int, answers: dict[int, Answer], decision: object) -> None:
     assert decide(number, TABLE, answers) == decision
+
+
+@pytest.mark.parametrize("migrating", [set(), {1}, {2}, {4}, {1, 2}, {2, 3}, {1, 2, 3}, {2, 3, 4}, {1, 2, 3, 4}])
+def test_members_found_a_cluster_only_if_all_or_none_have_migrate(migrating: set[int]) -> None:
+    tables = {number: TABLE._replace(migrates=number in migrating) for number in TABLE.addresses}
+    for own, table in tables.items():
+        decision = decide(own, table, {number: each.answer for number, each in tables.items() if number != own})
+        if len(migrating) in (0, len(tables)):
+            assert (decision == Found()) == (own == 1)
+        else:
+            assert isinstance(decision, Wait)
+            assert decision.why.startswith("[migrate] is in the configuration of member")
+            assert ("a version before 0.4" in decision.why) == table.migrates  # it answers as one without [migrate]
 
 
 def test_a_cell_of_one_founds_itself() -> None:
@@ -88,7 +103,10 @@ ANSWERS = st.one_of(
         st.booleans(),
         st.binary(max_size=40),
         st.dictionaries(st.integers(0, 2**40), st.tuples(st.integers(0, 254), ADDRESSES), max_size=5),
+        st.dictionaries(st.integers(0, 2**40), st.binary(min_size=16, max_size=16), max_size=5),
     ),
+    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b""), st.just(False)),
+    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b"h" * 16), st.booleans()),
 )
 
 
@@ -119,9 +137,13 @@ def test_a_count_that_cannot_be_is_refused_before_anything_is_allocated() -> Non
         decode_answer(bytes(payload))
 
 
+def seed(zxid: int, history: bytes = b"a" * 16) -> SeedMark:
+    return SeedMark(history, zxid)
+
+
 @given(st.dictionaries(st.integers(1, 3), st.integers(0, 3), min_size=1))
 def test_one_member_founds_and_it_has_the_highest_seed(seeds: dict[int, int]) -> None:
-    tables = {number: TABLE._replace(seed_zxid=seeds.get(number)) for number in TABLE.voters}
+    tables = {number: TABLE._replace(seed=seed(seeds[number]) if number in seeds else None) for number in TABLE.voters}
     founders = []
     for number, table in tables.items():
         answers = {other: decode_answer(encode_answer(tables[other].answer)) for other in tables if other != number}
@@ -142,10 +164,34 @@ def test_one_member_founds_and_it_has_the_highest_seed(seeds: dict[int, int]) ->
 def test_a_seed_founds_nothing_unless_all_voters_are_known_to_be_in_no_cell(
     answers: dict[int, Answer], why: str
 ) -> None:
-    decision = decide(1, TABLE._replace(seed_zxid=9), answers)
+    decision = decide(1, TABLE._replace(seed=seed(9)), answers)
     assert isinstance(decision, Wait)
     assert why in decision.why
 
 
+def test_seeds_of_different_histories_are_not_ranked() -> None:
+    rehearsal = TABLE._replace(seed=seed(1 << 50, b"b" * 16))
+    decision = decide(2, rehearsal, {1: TABLE._replace(seed=seed(9)).answer, 3: SAME})
+    assert isinstance(decision, Wait)
+    assert "the data of member 1, member 2 is from different clusters" in decision.why
+
+
+@pytest.mark.parametrize(("zxid", "has_run", "founds"), [(5, True, False), (9, True, True), (5, False, True)])
+def test_directories_that_two_standalone_servers_ran_on_are_not_ranked(zxid: int, has_run: bool, founds: bool) -> None:
+    other = decode_answer(encode_answer(TABLE._replace(seed=seed(zxid), was_standalone=has_run).answer))
+    decision = decide(1, TABLE._replace(seed=seed(9), was_standalone=True), {2: other, 3: SAME})
+    assert isinstance(decision, Found) == founds
+
+
+def test_a_seed_travels_in_the_question() -> None:
+    table = TABLE._replace(digest=bytes(32))
+    assert (seed_in(table.question), seed_in(table._replace(seed=seed(9)).question)) == (None, seed(9))
+
+
+def test_a_binding_outweighs_a_member_that_has_not_applied_it() -> None:
+    welcome = WELCOME._replace(bindings={3: b"3" * 16})
+    assert decide(3, TABLE, {1: welcome, 2: Denied(3, "not recorded yet")}) == Join(welcome)
+
+
 def test_a_seeded_member_joins_a_cell_that_welcomes_it() -> None:
-    assert decide(3, TABLE._replace(seed_zxid=1 << 50), {1: WELCOME}) == Join(WELCOME)
+    assert decide(3, TABLE._replace(seed=seed(1 << 50)), {1: WELCOME}) == Join(WELCOME)

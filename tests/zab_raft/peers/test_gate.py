@@ -10,7 +10,7 @@ import pytest
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
-from znoded.zab_raft.peers.identity import NO_CELL, NO_RAFT_ID, Identity
+from znoded.zab_raft.peers.identity import NO_CELL, NO_RAFT_ID, Identity, successor_id
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.storage.files import Files
 
@@ -114,6 +114,30 @@ class FullDisk(Files):
 def test_who_cannot_be_remembered_is_not_accepted(tmp_path: Path) -> None:
     gate = Gate(OWN, "", b"", Incarnations(str(tmp_path), FullDisk()))
     assert "cannot record the identity of member 2" in gate.why_not_dialler(hello(OTHER))
+
+
+def test_a_member_that_was_never_met_is_judged_by_its_binding(tmp_path: Path) -> None:
+    Incarnations(str(tmp_path)).bind({2: OTHER.incarnation})
+    gate = Gate(OWN, "", b"", Incarnations(str(tmp_path)))
+    assert "lost or replaced" in gate.why_not_dialler(hello(replace(OTHER, incarnation=b"x" * 16)))
+    assert gate.why_not_dialler(hello(OTHER)) == ""
+
+
+@pytest.mark.parametrize(
+    ("other", "is_given_up"),
+    [
+        (Identity(successor_id(CELL), 2, 9, b"x" * 16), True),  # it joined the recovered cluster later
+        (replace(OTHER, cell=b"c" * 16), True),  # an older version recovered it
+        (Identity(b"c" * 16, 2, 2, b"x" * 16), False),
+        (Identity(successor_id(CELL), 2, 3, b"x" * 16), False),  # it had been removed
+    ],
+)
+def test_who_shows_that_the_cluster_was_given_up(gate: Gate, other: Identity, is_given_up: bool) -> None:
+    reasons: list[str] = []
+    gate.on_abandoned = reasons.append
+    gate.why_not_dialler(hello(OTHER))
+    assert "belongs to cluster" in gate.why_not_acceptor(other, 2, 2)
+    assert bool(reasons) == is_given_up
 
 
 def test_incarnations_outlive_the_process(tmp_path: Path) -> None:

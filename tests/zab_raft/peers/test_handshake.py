@@ -18,6 +18,7 @@ from znoded.zab_raft.peers.handshake import (
     verdict,
 )
 from znoded.zab_raft.peers.identity import INCARNATION_BYTES, Identity
+from znoded.zab_raft.peers.levels import Levels
 
 SECRET = b"open sesame"
 FIRST = Identity(bytes(16), 1, 11, bytes([1]) * INCARNATION_BYTES)
@@ -140,3 +141,40 @@ def test_an_address_that_is_not_text_is_refused() -> None:
     payload = hello().encode().replace(b"first.example", b"\xff" * 13)
     with pytest.raises(JuteError, match="not text"):
         pair()[1].greeted(payload)
+
+
+def connects(dialler: tuple[bytes, int], acceptor: tuple[bytes, int]) -> bool:
+    """Each side has the content of its secret file, and the feature level of its release."""
+    nonces = []
+    for _, level in dialler, acceptor:
+        levels = Levels()
+        levels.supported = level
+        nonces.append(levels.in_nonce(bytes(32)))
+    dialling, accepting = (
+        Dialling(hello(nonces[0]), dialler[0].strip()),
+        Accepting(SECOND, acceptor[0].strip(), nonces[1]),
+    )
+    accepting.greeted(dialling.hello)
+    try:
+        dialling.replied(accepting.reply)
+        accepting.proven(dialling.proof)
+    except Mistrusted:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_how_a_secret_file_was_saved_counts_only_for_earlier_releases(encoding: str) -> None:
+    plain, saved = b"0123456789abcdef\nsecond line\n", "\ufeff0123456789abcdef \r\nsecond line\r\n".encode(encoding)
+    assert connects((saved, 4), (plain, 4))
+    assert connects((plain, 4), (saved, 4))
+    assert connects((saved, 3), (saved, 4))
+    assert connects((saved, 4), (saved, 3))
+    assert not connects((saved, 4), (plain, 3))
+    assert not connects((saved, 4), (plain.upper(), 4))
+
+
+def test_a_secret_that_is_no_text_or_only_blanks_is_still_a_secret() -> None:
+    for secret in b"\xff\xfe\0\xd8 random \x80", "\ufeff          ".encode("utf-16-le"):
+        assert connects((secret, 4), (secret, 4))
+        assert not connects((secret, 4), (b"", 4))

@@ -103,6 +103,6 @@ def test_a_new_cell_starts_at_the_level_that_all_founders_support(loop: Loop, me
         if level == Level.BASE:
             as_version_0_1(other)
         table = table_of(founder, other)
-        other.peers.enter_cell(table).addErrback(lambda _cancelled: None)
-        loop.result_of(founder.peers.enter_cell(table))
+        other.enter(table)
+        loop.result_of(founder.enter(table))
         assert founder.peers.levels.required == level

@@ -9,9 +9,10 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionRefusedError
 from twisted.internet.task import Clock
-from twisted.logger import capturedLogs
+from twisted.logger import Logger, capturedLogs, formatEvent
 
-from znoded.zab_raft.peers.handshake import Purpose, Refused
+from znoded.net.rate_limited_log import RateLimitedLog
+from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.link import Link
 
 
@@ -21,10 +22,8 @@ class HandConnection:
     def __init__(self) -> None:
         self.closing = False
         self.sent: list[bytes] = []
-        self.on_ended: Callable[[bool], None] = lambda by_other: None
-
-    def open(self, *arguments: Any) -> None:
-        """All that it takes."""
+        self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
+        self.fault = ""
 
     def send(self, frame: bytes) -> bool:
         self.sent.append(frame)
@@ -37,13 +36,14 @@ class HandConnection:
 class HandDialler:
     """Dials that the test answers."""
 
-    def __init__(self) -> None:
+    def __init__(self, address: str) -> None:
         self.reactor = Clock()
         self.dials: list[Deferred[Any]] = []
         self.cancelled = 0
+        self.expected_address = address
 
-    def dial(self, purpose: Purpose, raft_id: int, number: int, address: str) -> Deferred[Any]:
-        assert (purpose, raft_id, number, address) == (Purpose.FRAMES, 7, 2, "second:2888")
+    def dial(self, address: str) -> Deferred[Any]:
+        assert address == self.expected_address
         self.dials.append(Deferred(self._cancelled))
         return self.dials[-1]
 
@@ -65,11 +65,13 @@ class Events:
 class Bench:
     """A link under test."""
 
-    def __init__(self, random: Callable[[], float] = lambda: 0.0) -> None:
-        self.dialler = HandDialler()
+    def __init__(self, random: Callable[[], float] = lambda: 0.0, address: str = "second:2888") -> None:
+        self.dialler = HandDialler(address)
         self.events = Events()
         dialler: Any = self.dialler
-        self.link = Link(dialler, 7, 2, "second:2888", self.events, random)
+        self.link = Link(
+            dialler, 7, 2, address, self.events, random, RateLimitedLog.about(Logger(), Clock(), "links", 6)
+        )
         self.link.start()
 
     def fail(self) -> None:
@@ -109,6 +111,21 @@ def test_that_nobody_is_there_is_logged_once(failure: Exception, count: int) -> 
     assert len(events) == count
 
 
+def test_a_lost_connection_is_logged_with_its_cause_but_not_as_a_flood() -> None:
+    with capturedLogs() as events:
+        bench = Bench()
+        for fault in ("", "packet loss", *[""] * 20):
+            connection = bench.answer()
+            connection.fault = fault
+            connection.on_ended(True, "Connection was closed.")
+            bench.pause_s()
+    assert [formatEvent(event) for event in events[1:4:2]] == [
+        "lost the connection to member 2 at second:2888: Connection was closed; reconnecting",
+        "lost the connection to member 2 at second:2888: packet loss; reconnecting",
+    ]
+    assert len(events) == 6
+
+
 def test_pauses_differ_by_up_to_half() -> None:
     bench = Bench(lambda: 1.0)
     bench.fail()
@@ -124,7 +141,7 @@ def test_a_connection_that_lasts_makes_the_next_pause_short_again(lasted_s: floa
     connection = bench.answer()
     assert bench.link.connected
     bench.dialler.reactor.advance(lasted_s)
-    connection.on_ended(True)
+    connection.on_ended(True, "reset")
     assert not bench.link.connected
     assert bench.pause_s() == pause_s
     assert bench.events.told == [("opened", 7), ("lost", 7, True)]
@@ -138,6 +155,15 @@ def test_a_member_that_shows_up_is_dialled_at_once() -> None:
     assert not bench.dialler.reactor.getDelayedCalls()
     bench.link.hurry()  # it is being dialled already
     assert len(bench.dialler.dials) == 2
+
+
+def test_a_member_without_an_address_is_dialled_once_it_announces_one() -> None:
+    bench = Bench(address="")
+    bench.fail()
+    bench.dialler.expected_address = "second:2888"
+    bench.link.hurry("second:2888")
+    bench.answer()
+    assert bench.link.connected
 
 
 def test_frames_go_to_the_connection_if_there_is_one() -> None:
@@ -154,7 +180,7 @@ def test_a_link_that_is_broken_off_is_not_connected() -> None:
     bench.link.break_off()
     assert connection.closing
     assert not bench.link.connected
-    connection.on_ended(False)
+    connection.on_ended(False, "aborted")
     assert bench.events.told[-1] == ("lost", 7, False)
     assert bench.pause_s() == 0.05
 
@@ -171,7 +197,7 @@ def test_a_stopped_link_does_nothing_more(state: str) -> None:
     bench.link.stop()
     if connection:
         assert connection.closing
-        connection.on_ended(False)
+        connection.on_ended(False, "aborted")
     assert bench.dialler.cancelled == (state == "dialling")
     assert not bench.dialler.reactor.getDelayedCalls()
     assert len(bench.dialler.dials) == 1

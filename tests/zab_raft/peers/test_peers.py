@@ -17,9 +17,10 @@ from tests.zab_raft.peers.loop import CELL, Loop, Member, connect, introduce, ta
 from znoded.jute.frames import frame
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
+from znoded.zab_raft.peers import join
 from znoded.zab_raft.peers import join as entering
 from znoded.zab_raft.peers.acceptor import STRANGERS_PER_HOST
-from znoded.zab_raft.peers.bootstrap import Found, Join, Welcome
+from znoded.zab_raft.peers.bootstrap import Found, Join, SeedMark, Welcome
 from znoded.zab_raft.peers.dialler import connector
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
@@ -35,7 +36,7 @@ def beat(sender: int, to: int, term: int = 1) -> Heartbeat:
     return Heartbeat(sender, to, term, 0, 0)
 
 
-def test_frames_of_all_kinds_arrive_in_order(loop: Loop, member: Make) -> None:
+def test_frames_of_all_kinds_arrive_in_the_order_of_their_lane(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2)
     connect(loop, first, second)
     sent: list[tuple[FrameKind, FrameRecord]] = [
@@ -46,7 +47,9 @@ def test_frames_of_all_kinds_arrive_in_order(loop: Loop, member: Make) -> None:
     ] * 50
     assert all(first.peers.send(2, kind, record) for kind, record in sent)
     loop.run_until(lambda: len(second.handler.frames) == len(sent))
-    assert [frame[1:] for frame in second.handler.frames] == sent
+    for lane in ((FrameKind.RAFT, FrameKind.TELL), (FrameKind.FORWARD, FrameKind.CHANGE)):
+        arrived = [frame[1:] for frame in second.handler.frames if frame[1] in lane]
+        assert arrived == [frame for frame in sent if frame[0] in lane]
     assert {frame[0] for frame in second.handler.frames} == {1}
     assert ("opened", 2) in first.handler.events
 
@@ -65,7 +68,7 @@ def test_a_large_queue_passes_through_a_slow_socket_whole(loop: Loop, member: Ma
 def test_a_message_without_room_is_dropped_and_a_forward_without_room_starts_anew(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2)
     connect(loop, first, second)
-    while first.peers.send(2, FrameKind.TELL, bytes(8 << 20)):
+    while first.peers.send(2, FrameKind.USAGE, bytes(8 << 20)):
         pass
     assert first.peers.connected(2)
     assert not first.peers.send(2, FrameKind.FORWARD, Forward(1, [bytes(8 << 20)]))
@@ -170,7 +173,7 @@ def test_a_newer_member_that_leaves_is_not_dialled_any_more(loop: Loop, member: 
     ("other", "reason"),
     [
         ({"secret": b"another"}, "the members have different secrets"),
-        ({"secret": b""}, "only one of the two members has a cell.secret_file"),
+        ({"secret": b""}, "only one of the two members has a cluster.secret_file"),
         ({"cell": bytes(16)[:-1] + b"\1"}, f"member 1 to cluster {CELL.hex()}"),
         ({"raft_id": 1}, "answered, but raft id 2 was expected"),
         ({"raft_id": 3}, "answered, but raft id 2 was expected"),
@@ -317,7 +320,7 @@ def enter(loop: Loop, *members: Member, **table: Any) -> list[list[Any]]:
     for each in members:
         decided: list[Any] = []
         decisions.append(decided)
-        each.peers.enter_cell(table_of(*members, **table)).addCallback(decided.append)
+        each.enter(table_of(*members, **table)).addCallback(decided.append)
     return decisions
 
 
@@ -325,7 +328,7 @@ def test_the_lowest_voter_founds_and_the_others_join(loop: Loop, member: Make) -
     blank = [member(number, cell=NO_CELL) for number in (1, 2, 3)]
     decisions = enter(loop, *blank)
     loop.run_until(lambda: decisions[0])
-    assert decisions == [[Found()], [], []]
+    assert decisions == [[Found({each.number: each.peers.identity.incarnation for each in blank})], [], []]
     founder = blank[0]
     roster = {each.number: (each.number, each.address) for each in blank}
     founder.handler.roster = {number: Welcome(CELL, number, True, b"roster", roster) for number in roster}
@@ -345,16 +348,54 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     first.handler.roster = {2: Welcome(CELL, 2, True, b"", roster)}
     wiped = member(2, "2 anew", cell=NO_CELL)
     with capturedLogs() as events:
-        decided = wiped.peers.enter_cell(table_of(first, wiped))
+        decided = wiped.enter(table_of(first, wiped))
         loop.run_until(lambda: len(told(events, "remove the member and add it again with reconfig")) == 2)
     assert not decided.called
+
+
+def test_a_wiped_member_whose_file_lists_only_itself_founds_nothing_while_its_cluster_dials_it(
+    loop: Loop, member: Make
+) -> None:
+    wiped, second = member(1, cell=NO_CELL), member(2)
+    with capturedLogs() as events:
+        (decided,) = enter(loop, wiped)
+        second.peers.set_members({1: (1, wiped.address), 2: (2, second.address)}, 2)
+        loop.run_until(lambda: decided or told(events, "does not list member 2"))
+    assert not decided
+
+
+def test_a_sole_voter_that_nobody_dials_founds(loop: Loop, member: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(join, "LISTEN_S", 0.01)
+    (decided,) = enter(loop, member(1, cell=NO_CELL))
+    loop.run_until(lambda: decided)
+    assert isinstance(decided[0], Found)
+
+
+@pytest.mark.parametrize("comes", [True, False])
+def test_empty_voters_wait_a_while_for_a_learner(
+    loop: Loop, member: Make, monkeypatch: pytest.MonkeyPatch, comes: bool
+) -> None:
+    monkeypatch.setattr(join, "LEARNERS_S", 600 if comes else 0.01)
+    first, second, learner = (member(number, cell=NO_CELL) for number in (1, 2, 3))
+    table = table_of(first, second, learner, voters={1, 2})
+    learner.stop()
+    with capturedLogs() as events:
+        second.enter(table)
+        decided = first.enter(table)
+        loop.run_until(lambda: decided.called or told(events, "learner 3 did not answer"))
+        assert not decided.called
+        if comes:
+            learner = member(3, cell=NO_CELL, port=learner.port)
+            learner.enter(table._replace(seed=SeedMark(b"h" * 16, 9)))
+            loop.run_until(lambda: told(events, "the newest seed is at member 3"))
+        loop.run_until(lambda: decided.called != comes)
 
 
 def test_a_member_that_is_not_in_the_cell_waits_to_be_added(loop: Loop, member: Make) -> None:
     first, fourth = member(1), member(4, cell=NO_CELL)
     with capturedLogs() as events:
         decided: list[Any] = []
-        fourth.peers.enter_cell(table_of(first, fourth, voters={1})).addCallback(decided.append)
+        fourth.enter(table_of(first, fourth, voters={1})).addCallback(decided.append)
         loop.run_until(lambda: told(events, "member 4 is not in the cluster; add it with reconfig"))
     welcome = Welcome(CELL, 9, False, b"", {1: (1, first.address), 9: (4, fourth.address)})
     first.handler.roster = {4: welcome}
@@ -392,7 +433,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
         refuses, says_nothing = (f"127.0.0.1:{each.getsockname()[1]}" for each in (unused, silent))
         addresses = {1: blank.address, 2: refuses, 3: "nowhere", 4: says_nothing, 5: closes.address}
         with capturedLogs() as events:
-            entered = blank.peers.enter_cell(table_of(blank, voters={1, 2})._replace(addresses=addresses))
+            blank.enter(table_of(blank, voters={1, 2})._replace(addresses=addresses))
             loop.run_until(lambda: dialled.count(refuses) > 2)
     found = sorted(told(events, "no answer from member"))
     assert len(found) == 4
@@ -401,13 +442,12 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
         prefix = f"no answer from member {number} at {addresses[number]}: "
         assert line.startswith(prefix)
         assert why in line.removeprefix(prefix)
-    entered.addErrback(lambda failure: failure.trap(CancelledError))
 
 
 def test_two_members_with_one_number_do_not_make_a_cell(loop: Loop, member: Make) -> None:
     blank = member(2, cell=NO_CELL), member(2, "other", cell=NO_CELL)
     with capturedLogs() as events:
-        blank[0].peers.enter_cell(table_of(blank[0])._replace(addresses={2: "", 3: blank[1].address}))
+        blank[0].enter(table_of(blank[0])._replace(addresses={2: "", 3: blank[1].address}))
         loop.run_until(lambda: told(events, "it is member 2, not member 3"))
 
 

@@ -1,20 +1,25 @@
 """A member's certificate must name its host."""
 
+from types import SimpleNamespace
+
 import pytest
 from cryptography import x509
+from OpenSSL import crypto
 from twisted.logger import capturedLogs, formatEvent
 
+from tests.pki import Pki
 from tests.zab_raft.peers.loop import CELL, connect, introduce
 from znoded.cli.certs import _issue
 from znoded.command import main
 from znoded.config import parse
+from znoded.member.replication import peer_port_is_open
 from znoded.net.certificate_hosts import names_host
 from znoded.net.tls import ReloadingContext, TlsSettings
-from znoded.server.replication import peer_port_is_open
 from znoded.zab_raft.peers.handshake import Purpose, Refused
-from znoded.zab_raft.peers.identity import NO_CELL, is_pinned, new_cell_id
+from znoded.zab_raft.peers.identity import NO_CELL, Identity, is_pinned, new_cell_id
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import Tls
+from znoded.zab_raft.peers.pinning import Pinning
 
 NEW_CELL = new_cell_id()
 MISMATCH = "member 2 is for billing.invalid, not for its host 127.0.0.1"
@@ -144,3 +149,20 @@ def test_one_certificate_for_the_whole_cluster_admits_only_its_holders(loop, mem
         dial(loop, make(3, "member-2", verify=False), second, Purpose.ENTER)
     with pytest.raises(Refused, match="member 2 is for cluster.invalid"):
         dial(loop, make(4, "member-1", verify=True, configured=everybody), second, Purpose.ENTER)
+
+
+@pytest.mark.parametrize(
+    "pinning",
+    [Pinning({}, False), Pinning({}, True, incoming=False), Pinning({}, None)],
+    ids=["off", "outgoing", "0.1"],
+)
+def test_proxy_hosts_count_without_pinning(pinning, tmp_path):
+    pki, old_cluster = Pki(tmp_path), Identity(bytes([1]) * 16, 1, 1, bytes(16))
+    own, shown = (crypto.X509.from_cryptography(pki.issue(name).certificate) for name in ("member", "billing"))
+    secure = SimpleNamespace(
+        getPeerCertificate=lambda: shown, getHandle=lambda: SimpleNamespace(get_certificate=lambda: own)
+    )
+    assert "list one of its names in proxy.hosts" in pinning.why_not_proxy(old_cluster, secure, ["proxy1"])
+    assert "showed no certificate" in pinning.why_not_proxy(old_cluster, object(), ["proxy1"])
+    for transport, hosts in (secure, ["localhost"]), (secure, []), (object(), []):
+        assert pinning.why_not_proxy(old_cluster, transport, hosts) == ""

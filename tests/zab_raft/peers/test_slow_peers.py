@@ -5,19 +5,22 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
 from twisted.internet.address import IPv4Address
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
+from znoded.net.rate_limited_log import PERIOD_S
+from znoded.net.sender import PlainSender
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S
 from znoded.zab_raft.peers.gate import NOT_IN_A_CELL_YET, Gate
 from znoded.zab_raft.peers.handshake import Hello
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.peers.outlet import Outlet, SocketOutlet, outlet_for
-from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, PERIOD_S, RefusalLog
+from znoded.zab_raft.peers.outlet import Outlet
+from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, RefusalLog
 
 OWN = Identity(bytes(range(16)), 1, 1, bytes(16))
 
@@ -81,7 +84,7 @@ def test_a_member_that_is_still_blank_is_no_reason_to_warn() -> None:
 
 def outlet(limit_bytes: int = 10) -> tuple[Outlet, Any]:
     transport: Any = StringTransport()
-    return outlet_for(transport, limit_bytes), transport
+    return Outlet(transport, limit_bytes), transport
 
 
 def test_what_waits_is_bounded_and_keeps_its_order() -> None:
@@ -143,9 +146,10 @@ class PlainTransport(StringTransport):
         return FailingSocket()
 
 
-def test_a_socket_that_fails_ends_the_connection() -> None:
+def test_a_socket_that_fails_ends_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("znoded.zab_raft.peers.outlet.sender_for", PlainSender)
     transport: Any = PlainTransport()  # type: ignore[no-untyped-call]
-    out = SocketOutlet(transport, 10)
+    out = Outlet(transport, 10)
     out.send(b"x")
     assert transport.disconnected
     assert not out.send(b"y")

@@ -66,11 +66,14 @@ def test_pushed_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_p
     first, second = member(1, tls=secure), member(2, tls=secure)
     connect(loop, first, second)
     loop.settle()
-    sockets = [reader.getHandle() for reader in loop.reactor.getReaders() if isinstance(reader, Server)]
+    sockets = select.poll()
+    for reader in loop.reactor.getReaders():
+        if isinstance(reader, Server):
+            sockets.register(reader.getHandle(), select.POLLIN)
     assert first.peers.send(2, FrameKind.TELL, b"alive")
-    assert not select.select(sockets, [], [], 0)[0]
+    assert not sockets.poll(0)
     first.peers.push()
-    assert select.select(sockets, [], [], 30)[0]
+    assert sockets.poll(30_000)
     loop.run_until(lambda: second.handler.frames)
 
 

@@ -10,15 +10,18 @@ from typing import Any, cast
 from twisted.internet.defer import Deferred, succeed
 from twisted.python.failure import Failure
 
+from tests.zab_raft.journal import application_of
 from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.hand_over import hand_over
 from tests.zab_raft.replica.journal import CellJournal, command, member
 from tests.zab_raft.replica.network import Network, SimulatedPeers
+from znoded.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
@@ -135,7 +138,7 @@ class TestMember:
         self.replica = Replica(
             cell.reactor,
             options,
-            self.journal,
+            application_of(self.journal),
             self.errors.append,
             self._make_peers,
             Files(),
@@ -143,6 +146,7 @@ class TestMember:
             cast(Any, Pool),
             cell.random_below(self.number),
         )
+        self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.told(payload))
         self.started = self.replica.start()
         self.started.addErrback(self._failed)
         return self
@@ -162,7 +166,7 @@ class TestMember:
 
     def _end(self) -> None:
         self.log_thread.dead = True
-        self.replica._failed = True
+        self.replica._life.failed = True
         self.replica._store.close()
         self.replica.directory.close()
         self._peers.is_open = False
@@ -175,7 +179,8 @@ class TestMember:
         return self.replica.configuration
 
     def _make_peers(self, identity: Identity, path: str, handler: PeerHandler) -> Any:
-        self._peers = SimulatedPeers(self._cell.network, identity, handler)
+        self._peers = SimulatedPeers(self._cell.network, identity, path, handler)
+        self._peers.levels.supported = self._cell.level
         return self._peers
 
     def _make_log_thread(self, *arguments: Any) -> Any:
@@ -194,7 +199,9 @@ class Cell:
         checkpoint_bytes: int = 1 << 40,
         log_tail_bytes: int = 1 << 16,
         batch_delays: bool = True,
+        level: int = Level.BASE,
     ) -> None:
+        self.level = level
         self.batch_delays = batch_delays
         self.directory = directory
         self.segment_bytes = segment_bytes
@@ -202,7 +209,7 @@ class Cell:
         self.log_tail_bytes = log_tail_bytes
         self.reactor = PumpReactor()
         self.network = Network(self.reactor, directory)
-        self.roster = Roster.founding(member(number) for number in range(1, members + 1))
+        self.roster = Membership.founding(member(number) for number in range(1, members + 1))
         self.table = Table(
             b"table",
             frozenset(range(1, members + 1)),
@@ -227,7 +234,7 @@ class Cell:
         if self[number].replica.has_leader:
             hand_over(self.leader.replica, number)
         else:
-            self[number].replica._stand()
+            self[number].replica._elections._stand()
         self.run_until(lambda: all(each.replica.leader == number for each in self.running))
         self.run_until(lambda: self[number].replica.leads)
 

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from znoded.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.changes import change
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.replica.machine import Plan, Refusal
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.membership import change
-from znoded.zab_raft.replica.server_lines import Member, Role
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.increment import Changes
@@ -52,8 +52,8 @@ class CellJournal:
         self.reached = 0
         self.worked_ahead = 0
         self._configuration = configuration
-        self._founding_roster = Roster()
-        self._roster: Roster | None = None
+        self._founding_roster = Membership()
+        self._roster: Membership | None = None
         self._last: dict[bytes, int] = {}
         self._last_index = 0
         self._changed: dict[bytes, bytes | None] = {}
@@ -70,7 +70,7 @@ class CellJournal:
     def load(self, read_table: ReadTable) -> None:
         stored = dict(read_table(b"effects"))
         roster = dict(read_table(b"roster")).get(b"roster")
-        self._roster = Roster.decode(roster) if roster else None
+        self._roster = Membership.decode(roster) if roster else None
         self.effects = [stored[key] for key in sorted(stored)]
         self._last_index = max((int.from_bytes(key) for key in stored), default=0)
         self._last = {}
@@ -111,11 +111,13 @@ class CellJournal:
     # ---- as that of a cell
 
     @property
-    def roster(self) -> Roster:
+    def roster(self) -> Membership:
         return self._roster or self._founding_roster
 
     level = Level.BASE
     stamp_bytes = 0
+    has_proxies = False
+    diverged_proxies = 0
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
         return commands
@@ -126,7 +128,7 @@ class CellJournal:
     def digest_input(self) -> tuple[Changes, bytes]:
         return {b"effects": dict(self._changed)}, self.roster.encode()
 
-    def found(self, roster: Roster) -> None:
+    def bootstrap(self, roster: Membership) -> None:
         self._founding_roster = roster
 
     def lead(self, term: int) -> list[bytes]:
@@ -172,7 +174,9 @@ class CellJournal:
     def zxid(self) -> int:
         return self._last_index
 
-    def begin_cell(self, index: int, roster: Roster, origin: Origin) -> None:
+    history = b"one long history"
+
+    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
         encoded = roster.encode()
         begins = b"cell%d 1 %s" % (index, origin.value.encode())
         self.apply_batch(index, [MADE + _LENGTH.pack(len(encoded)) + encoded + begins])
@@ -187,7 +191,7 @@ class CellJournal:
         if command.startswith(MADE):
             (length,) = _LENGTH.unpack_from(command, len(MADE))
             start = len(MADE) + _LENGTH.size
-            self._roster = Roster.decode(command[start : start + length])
+            self._roster = Membership.decode(command[start : start + length])
 
 
 def original(command: bytes) -> bytes:

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, cast
 import lmdb
 from twisted.internet.defer import Deferred, succeed
 
-from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
 from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
@@ -91,14 +91,14 @@ class Network:
 class SimulatedPeers:
     """The `Peers` of one member."""
 
-    def __init__(self, network: Network, identity: Identity, handler: PeerHandler) -> None:
+    def __init__(self, network: Network, identity: Identity, path: str, handler: PeerHandler) -> None:
+        self.incarnations = Incarnations(path)
         self.network = network
         self.identity = identity
         self.handler = handler
         self.members: Mapping[int, tuple[int, str]] = {}
         self.is_open = False
         self.levels = Levels()
-        self.levels.supported = Level.BASE  # the simulator has the other levels
         self._generation = 0
 
     def start(self) -> Deferred[None]:
@@ -144,8 +144,15 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)
         return self._knows(raft_id) and other is not None and self.network.reaches(self, other)
 
+    def lossy(self) -> set[int]:
+        return set()
+
+    def fault(self, raft_id: int) -> str:
+        return ""
+
     def level_of(self, raft_id: int) -> int:
-        return Level.BASE if self.connected(raft_id) else 0
+        other = self.network.end_of(raft_id)
+        return other.levels.supported if other and self.connected(raft_id) else 0
 
     def push(self) -> None:
         """Nothing is buffered here."""
@@ -161,6 +168,7 @@ class SimulatedPeers:
     def _deliver(self, raft_id: int, payload: bytes) -> None:
         other = self.network.end_of(raft_id)
         if other is not None and self.network.reaches(self, other) and other._knows(self.identity.raft_id):
+            other.levels.require(min(self.levels.required, other.levels.supported))
             other.handler.received(self.identity.raft_id, *decode_frame(payload))
 
     def send_snapshot(self, message: InstallSnapshot, source: SnapshotSource) -> None:
@@ -192,17 +200,21 @@ class SimulatedPeers:
 
     def _ask(self, table: Table, decided: Deferred[Decision]) -> None:
         answers = {
-            number: end.answer(self.identity.number, table)
+            number: end.answer(self.identity, table)
             for number, end in self.network.ends.items()
             if end is not self and self.network.reaches(self, end)
         }
         decision = decide(self.identity.number, table, answers)
-        if isinstance(decision, Found | Join):
+        if isinstance(decision, Found):
+            self.levels.require(self.levels.supported)
+            took_part = {*answers, self.identity.number}
+            decided.callback(Found({number: self.network.ends[number].identity.incarnation for number in took_part}))
+        elif isinstance(decision, Join):
             decided.callback(decision)
         elif self.is_open:
             self.network.reactor.callLater(0.1, self._ask, table, decided)
 
-    def answer(self, number: int, table: Table) -> Answer:
+    def answer(self, other: Identity, table: Table) -> Answer:
         if self.identity.blank:
             return self._table.answer if self._table else Blank(b"")
-        return self.handler.welcome(number) or Denied(0, f"there is no member {number}")
+        return self.handler.welcome(other, table.seed) or Denied(0, f"there is no member {other.number}")

@@ -12,7 +12,7 @@ from tests.zab_raft.replica.journal import CellJournal, command
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 from znoded.zab_raft.replica import options as options_module
-from znoded.zab_raft.replica.driver import TURN_S
+from znoded.zab_raft.replica.ready_loop import TURN_S
 from znoded.zab_raft.replica.replica import Replica
 
 #: How long a machine takes to apply a command, if the test says so.
@@ -150,7 +150,7 @@ def test_frames_for_an_earlier_leadership_are_left_out(quick_path: Path) -> None
     cell.elect(1)
     stale = [record for _, _, kind, record in cell.network.sent if kind is FrameKind.FORWARD]
     assert stale == []
-    cell[1].replica.received(2, FrameKind.FORWARD, Forward(1, [b"9 1 "]))
+    cell[1].replica._peer_events.received(2, FrameKind.FORWARD, Forward(1, [b"9 1 "]))
     cell.run(0.1)
     assert b"9 1 " not in cell[1].journal.effects
 

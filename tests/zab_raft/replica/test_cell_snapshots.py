@@ -131,7 +131,7 @@ def test_l8_leader_that_never_heard_that_its_snapshot_arrived_goes_on_behind_it(
     cell.run_until(lambda: cell[3].journal.loads == 1)
     cell.network.cuts.add((3, 1))  # the answer is lost
     cell.run_until(lambda: cell[3].replica.applied_index > 20)
-    cell[1].replica.snapshot_finished(3, delivered=False)
+    cell[1].replica._peer_events.snapshot_finished(3, delivered=False)
     cell.network.heal()
     cell.settle()
     cell.check()
@@ -196,7 +196,7 @@ def test_snapshot_that_is_of_no_use_is_not_taken(quick_path: Path) -> None:
     cell.settle()
     cell.checkpoint(1)
     snapshot = cell[1].replica._running.raft.log.stored.snapshot
-    assert not cell[2].replica.wants_snapshot(InstallSnapshot(1, 2, 1, snapshot))
-    cell[2].replica.snapshot_arrived(InstallSnapshot(1, 2, 1, snapshot), "nowhere")
+    assert not cell[2].replica._peer_events.wants_snapshot(InstallSnapshot(1, 2, 1, snapshot))
+    cell[2].replica._peer_events.snapshot_arrived(InstallSnapshot(1, 2, 1, snapshot), "nowhere")
     cell.run(0.1)
     cell.check()

@@ -235,6 +235,19 @@ def test_d16_full_disk_makes_the_leader_hand_over(quick_path: Path) -> None:
     cell.check()
 
 
+def test_a_full_disk_takes_a_limited_amount_that_proxies_have_accepted(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("znoded.zab_raft.replica.replica.MAX_ACCEPTED_BYTES", 1)
+    cell = Cell(quick_path).start()
+    cell[2].log_thread.on_writable(False)
+    replica = cell[2].replica
+    assert replica.propose_accepted([b"2 1 "])
+    assert not replica.propose_accepted([b"2 2 "])
+    cell.run_until(lambda: not replica.outstanding)
+    assert replica.propose_accepted([b"2 2 "])
+
+
 def test_leader_whose_disk_hangs_hands_over(quick_path: Path) -> None:
     """The others commit without it, but who asks it gets no answer, and it keeps in memory all that is written."""
     cell = Cell(quick_path).start()
@@ -386,7 +399,7 @@ def test_configuration_and_founding_members_are_in_the_checkpoint(quick_path: Pa
     cell.checkpoint(2)
     restart(cell, 2)
     assert cell[2].replica.configuration.voters == {1, 2, 3}
-    assert cell[2].replica.welcome(3) is not None
+    assert cell[2].replica._peer_events.welcome(cell[3].replica.directory.identity, None) is not None
     assert cell[2].journal.applied == []
     cell.check()
 
@@ -494,7 +507,7 @@ def test_backup_of_a_member_that_must_not_go_on_fails(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1, 3)
     failures: list[Failure] = []
-    cell[1].replica._fail(OSError("the disk is gone"))
+    cell[1].replica._life.fail(OSError("the disk is gone"))
     cell[1].replica.backup(str(quick_path / "backup")).addErrback(failures.append)
     assert [failure.type for failure in failures] == [CheckpointFailed]
 

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.replica.file_changes import FileReport, decide, differences
-from znoded.zab_raft.replica.file_record import FileRecord, decode_report, encode_report, next_report
-from znoded.zab_raft.replica.server_lines import Member, Role
+from znoded.zab_raft.membership.file_changes import FileReport, decide, differences
+from znoded.zab_raft.membership.file_record import FileRecord, decode_report, encode_report, next_report
+from znoded.zab_raft.membership.server_lines import Member, Role
 
 
 def file(*numbers, site="a", observers=(), wildcard=None):

@@ -75,8 +75,8 @@ def test_machines_work_ahead_while_the_disk_has_a_crowds_writes(quick_path: Path
 
 def test_a_member_that_failed_works_ahead_no_more(quick_path: Path) -> None:
     member = with_uncommitted(quick_path, 0)[1]
-    member.replica._failed = True
-    member.replica._work_ahead()
+    member.replica._life.failed = True
+    member.replica._loop._work_ahead()
     assert member.journal.worked_ahead == 0
 
 
@@ -103,7 +103,7 @@ def writes_of(clients: int, writes_each: int = 1) -> list[bytes]:
 
 def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, clients: int, writes_each: int = 1) -> Cell:
     """Member 1 has committed their writes at once. It is patient for a moment for each that it expects."""
-    monkeypatch.setattr(gathering, "PATIENCE_PER_WRITE_S", MOMENT_S)
+    monkeypatch.setattr(gathering, "TIMEOUT_PER_WRITE_S", MOMENT_S)
     cell = with_uncommitted(path, 0)
     assert cell[1].replica.propose(writes_of(clients, writes_each))
     cell.run(MOMENT_S)

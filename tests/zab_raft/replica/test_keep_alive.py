@@ -11,13 +11,13 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
     replicas = [cell[number].replica for number in numbers]
     for replica in replicas:
         replica._tick_timer.cancel()
-        replica.received = lambda *_frame: None
+        replica._peer_events.received = lambda *_frame: None
     for _ in range(round(seconds * 20)):
         cell.run(0.05)
         for replica in replicas if keeps_alive else ():
             replica.keep_alive()
     for replica in replicas:
-        del replica.received
+        del replica._peer_events.received
         replica._tick()
     cell.run(1)
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from tests.zab_raft.replica.test_server_lines import members
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.server_lines import BadServers, Member, Role
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import BadServers, Member, Role
 
 
 def member(number: int, role: Role = Role.VOTER, host: str = "") -> Member:
@@ -18,16 +18,16 @@ def member(number: int, role: Role = Role.VOTER, host: str = "") -> Member:
     return Member(number, f"{host}:2888", f"{host}:2181", role)
 
 
-THREE = Roster.founding([member(3), member(1), member(2)])
+THREE = Membership.founding([member(3), member(1), member(2)])
 
 
-def raft_ids(roster: Roster) -> dict[int, int]:
+def raft_ids(roster: Membership) -> dict[int, int]:
     """Number -> raft id."""
     return {member.number: raft_id for raft_id, member in roster.members.items()}
 
 
 def test_founding_members_have_their_numbers_as_raft_ids() -> None:
-    roster = Roster.founding([member(5), member(2, Role.LEARNER)])
+    roster = Membership.founding([member(5), member(2, Role.LEARNER)])
     assert raft_ids(roster) == {5: 5, 2: 2}
     assert roster.configuration == Configuration.of([5], [2])
     assert roster.voters == {5}
@@ -83,7 +83,7 @@ def test_members_are_found_by_number_and_by_id() -> None:
 
 
 def test_the_text_is_sorted_by_number() -> None:
-    roster = Roster.founding([member(10), member(9, Role.LEARNER)])
+    roster = Membership.founding([member(10), member(9, Role.LEARNER)])
     assert roster.text == (
         "server.9=host9:2888:3888:observer;host9:2181\nserver.10=host10:2888:3888:participant;host10:2181\n"
     )
@@ -103,40 +103,42 @@ def test_the_text_is_sorted_by_number() -> None:
 )
 def test_no_two_listeners_have_one_address_and_no_two_members_one_number(other: Member) -> None:
     with pytest.raises(BadServers):
-        Roster.founding([member(1), other])
+        Membership.founding([member(1), other])
 
 
 def test_two_members_on_two_hosts_may_take_clients_on_every_interface() -> None:
-    Roster.founding([Member(1, "a:2888", "0.0.0.0:2181"), Member(2, "b:2888", "0.0.0.0:2181"), Member(3, "c:2888", "")])
+    Membership.founding(
+        [Member(1, "a:2888", "0.0.0.0:2181"), Member(2, "b:2888", "0.0.0.0:2181"), Member(3, "c:2888", "")]
+    )
 
 
 rosters = st.builds(
-    Roster,
+    Membership,
     st.dictionaries(st.integers(1, 2**40), members, max_size=5),
     st.dictionaries(st.integers(1, 2**40), members, max_size=2),
 )
 
 
 @given(rosters)
-def test_a_roster_comes_back_from_its_bytes(roster: Roster) -> None:
-    assert Roster.decode(roster.encode()) == roster
+def test_a_roster_comes_back_from_its_bytes(roster: Membership) -> None:
+    assert Membership.decode(roster.encode()) == roster
 
 
 @given(rosters, st.data())
-def test_other_bytes_are_refused(roster: Roster, data: st.DataObject) -> None:
+def test_other_bytes_are_refused(roster: Membership, data: st.DataObject) -> None:
     encoded = roster.encode()
     with pytest.raises(JuteError):
-        Roster.decode(encoded[: data.draw(st.integers(0, len(encoded) - 1))])
+        Membership.decode(encoded[: data.draw(st.integers(0, len(encoded) - 1))])
     with pytest.raises(JuteError):
-        Roster.decode(encoded + b"\0")
+        Membership.decode(encoded + b"\0")
 
 
 def test_an_unknown_role_or_a_text_that_is_none_is_refused() -> None:
-    encoded = Roster.founding([Member(1, "a:1", "")]).encode()
+    encoded = Membership.founding([Member(1, "a:1", "")]).encode()
     role_at = len(encoded) - 4 - 8
     for damaged in (encoded[:role_at] + b"\0\0\0\7" + encoded[role_at + 4 :], encoded.replace(b"a:1", b"\xff:1")):
         with pytest.raises(JuteError):
-            Roster.decode(damaged)
+            Membership.decode(damaged)
 
 
 @given(st.lists(st.tuples(st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6))), max_size=8))
@@ -152,14 +154,14 @@ def test_no_id_is_used_twice(changes: list[tuple[set[int], set[int]]]) -> None:
 
 
 def test_member_zero_has_a_raft_id_and_keeps_it() -> None:
-    roster = Roster.founding(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
+    roster = Membership.founding(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
     assert roster.configuration.voters == {255, 1, 2}
     grown = roster.joined_by([Member(3, "shop_zk_3:2888", "")], [], roster.configuration.highest_id)
     assert (grown.raft_id(0), grown.raft_id(3)) == (255, 256)
 
 
 def test_each_machine_has_a_loopback_address_of_its_own() -> None:
-    roster = Roster.founding(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
+    roster = Membership.founding(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
     assert len(roster.members) == 2
     with pytest.raises(BadServers, match=r"server\.1 and of server\.2"):
-        Roster.founding(Member(number, f"zk:288{number}", "127.0.0.1:12181") for number in (1, 2))
+        Membership.founding(Member(number, f"zk:288{number}", "127.0.0.1:12181") for number in (1, 2))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,9 +11,9 @@ from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepK
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.progress import Progress
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.membership import CAUGHT_UP_ENTRIES, change, promotion, statuses, synced
-from znoded.zab_raft.replica.server_lines import Role
+from znoded.zab_raft.membership.changes import CAUGHT_UP_ENTRIES, change, promotion, statuses, synced
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Role
 
 LEARNER = Role.LEARNER
 VOTERS = THREE.configuration
@@ -68,7 +69,7 @@ class TestChange:
         assert changed(VOTERS, made) == VOTERS
 
     def test_a_learner_that_is_to_vote_is_left_to_be_promoted(self) -> None:
-        before = Roster.founding([member(1), member(2, LEARNER)])
+        before = Membership.founding([member(1), member(2, LEARNER)])
         roster = before.joined_by([member(2)], [], 2)
         assert change(roster, before.configuration, b"") == ConfChange(ChangeKind.SIMPLE)
 
@@ -152,6 +153,25 @@ class TestStatuses:
         assert (found[0].raft_id, found[0].peer, found[0].client, found[0].match_index) == (
             1, "host1:2888", "host1:2181", 9000,
         )  # fmt: skip
+
+    @pytest.mark.parametrize(
+        ("answers", "link_fault", "blocks"),
+        [
+            (10, "", "answers, but stores nothing: its disk may hang or be full"),
+            (10, "packet loss", "answers, but stores nothing: packet loss"),
+            (2, "packet loss", "answers only now and then: packet loss"),
+            (2, "", "answers only now and then: check the network from it, and its load"),
+        ],
+    )
+    def test_the_disk_is_blamed_only_if_the_network_works(self, answers: int, link_fault: str, blocks: str) -> None:
+        known = {1: progress(9), 2: progress(8), 3: progress(9)}
+        known[2].check_storing(9, 10)
+        for _ in range(answers):
+            known[2].may_retry = True
+            known[2].heartbeat_answered()
+        known[2].check_storing(9, 10)
+        found = statuses(THREE, Configuration.of([1, 2, 3]), known, 9, 1, lambda _: True, lambda _: link_fault)
+        assert [each.blocks for each in found] == ["", blocks, ""]
 
     def test_another_member_knows_who_leads_and_who_is_connected(self) -> None:
         configuration = Configuration(

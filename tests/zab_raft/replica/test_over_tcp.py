@@ -3,30 +3,26 @@
 from __future__ import annotations
 
 import random
-import time
-from collections.abc import Callable, Generator
-from typing import Any
 
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
-from twisted.internet.task import deferLater
+from twisted.internet.defer import Deferred, gatherResults
 
 from tests.server_process import free_port
+from tests.support.waiting import reactor_until
+from tests.zab_raft.journal import application_of
 from tests.zab_raft.replica.journal import CellJournal, command
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
-from znoded.zab_raft.replica.members import Roster
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.replica import Replica
-from znoded.zab_raft.replica.server_lines import Member
 from znoded.zab_raft.storage.options import StorageOptions
 
 MEMBERS = (1, 2, 3)
-PATIENCE_S = 30.0
-LOOK_AGAIN_S = 0.005
 SECRET = b"of this cell"
 
 
@@ -38,7 +34,7 @@ class RunningMember:
         self.number = number
         self._address = members[number - 1].peer
         self._port = ports[number]
-        roster = Roster.founding(members)
+        roster = Membership.founding(members)
         self._options = CellOptions(
             StorageOptions(f"{directory}/{number}", number, segment_bytes=1 << 18),
             roster,
@@ -53,7 +49,9 @@ class RunningMember:
 
     def start(self) -> Deferred[None]:
         self.journal = CellJournal(lambda: self.replica.configuration)
-        self.replica = Replica(reactor, self._options, self.journal, self.fatal_errors.append, self._make_peers)
+        self.replica = Replica(
+            reactor, self._options, application_of(self.journal), self.fatal_errors.append, self._make_peers
+        )
         return self.replica.start()
 
     def _make_peers(self, identity: Identity, path: str, handler: PeerHandler) -> Peers:
@@ -72,50 +70,41 @@ class RunningMember:
         return set(commands) <= set(self.journal.effects)
 
 
-@inlineCallbacks
-def until(condition: Callable[[], bool]) -> Generator[Deferred[Any], Any, None]:
-    end_s = time.monotonic() + PATIENCE_S
-    while not condition():
-        if time.monotonic() > end_s:
-            raise TimeoutError
-        yield deferLater(reactor, LOOK_AGAIN_S, lambda: None)
-
-
 @pytest.mark.slow
 @pytest_twisted.inlineCallbacks
 def test_three_members_write_read_hand_over_and_come_back_by_a_snapshot(quick_path):
     ports = {number: free_port() for number in MEMBERS}
     cell = {number: RunningMember(str(quick_path), ports, number) for number in MEMBERS}
     yield gatherResults([member.start() for member in cell.values()])
-    yield until(lambda: all(member.replica.has_leader for member in cell.values()))
-    yield until(lambda: any(member.replica.leads for member in cell.values()))
+    yield reactor_until(reactor, lambda: all(member.replica.has_leader for member in cell.values()))
+    yield reactor_until(reactor, lambda: any(member.replica.leads for member in cell.values()))
 
     written = [each for member in cell.values() for each in member.propose(200)]
-    yield until(lambda: all(member.has(written) for member in cell.values()))
+    yield reactor_until(reactor, lambda: all(member.has(written) for member in cell.values()))
     answers: list[bool] = []
     for member in cell.values():
         member.replica.confirm_reads(answers.append)
-    yield until(lambda: len(answers) == len(MEMBERS))
+    yield reactor_until(reactor, lambda: len(answers) == len(MEMBERS))
     assert all(answers)
 
     leader = next(member for member in cell.values() if member.replica.leads)
     others = [member for member in cell.values() if member is not leader]
     yield leader.replica.stop()
-    yield until(lambda: any(member.replica.leads for member in others))
+    yield reactor_until(reactor, lambda: any(member.replica.leads for member in others))
     for _ in range(40):
         written += others[0].propose(1, size_bytes=10_000)
-    yield until(lambda: all(member.has(written) for member in others))
+    yield reactor_until(reactor, lambda: all(member.has(written) for member in others))
     for member in others:
         for _ in range(2):
             yield member.replica._checkpointer.begin()
 
     yield leader.start()
-    yield until(lambda: leader.has(written))
+    yield reactor_until(reactor, lambda: leader.has(written))
     assert leader.journal.loads == 2, "it came back by the log"
 
     yield gatherResults([member.replica.stop() for member in cell.values()])
     yield gatherResults([member.start() for member in cell.values()])
-    yield until(lambda: all(member.has(written) for member in cell.values()))
+    yield reactor_until(reactor, lambda: all(member.has(written) for member in cell.values()))
     assert len({tuple(member.journal.effects[: len(written)]) for member in cell.values()}) == 1
     yield gatherResults([member.replica.stop() for member in cell.values()])
     assert not any(member.fatal_errors for member in cell.values())

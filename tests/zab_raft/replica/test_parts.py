@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.journal import member, original
 from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.candidacy import FIRST_DELAY_S, RANK_DELAY_S, Candidacy
-from znoded.zab_raft.replica.members import Roster
 from znoded.zab_raft.replica.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.retention import CATCHING_UP_FACTOR, Retention
 from znoded.zab_raft.replica.state import CellState, decode_configuration, encode_configuration
@@ -136,10 +136,11 @@ def test_configuration_comes_back(
 
 
 def test_state_of_the_cell_comes_back() -> None:
-    roster = Roster.founding([member(1), member(2)])
+    roster = Membership.founding([member(1), member(2)])
     for cell in (CellState.founding(roster), CellState.joining({3: (1, "host:2888")})):
         tables = {
-            table: [(key, value or b"") for key, value in values.items()] for table, values in cell.changes().items()
+            table: [(key, value) for key, value in values.items() if value is not None]
+            for table, values in cell.changes().items()
         }
         assert CellState.read(tables.__getitem__) == cell
     assert CellState.read(lambda table: []) is None

@@ -15,7 +15,8 @@ from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import CellJournal, change_command
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import CellAbandoned, DirectoryError, LogDamaged
-from znoded.zab_raft.replica.quorum_loss import By, Survivor
+from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.replica.quorum_loss import By, QuorumLossRecovery
 from znoded.zab_raft.replica.recovery_records import Renewal, Renewals
 from znoded.zab_raft.replica.state import read_cell
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
@@ -25,8 +26,8 @@ from znoded.zab_raft.storage.files import Files
 BY = By("2026-01-02T03:04:05+00:00", "host", "operator", "1.0")
 
 
-def survivor(directory: Path, files: Files | None = None) -> Survivor:
-    return Survivor(str(directory), CellJournal(Configuration), files)
+def survivor(directory: Path, files: Files | None = None) -> QuorumLossRecovery:
+    return QuorumLossRecovery(str(directory), CellJournal(Configuration), files)
 
 
 def recover(directory: Path, files: Files | None = None) -> Renewal:
@@ -219,7 +220,7 @@ def test_record_is_readable(quick_path: Path) -> None:
 def test_member_of_the_old_cell_ends_when_it_hears_of_the_new_one(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
-    cell[1].replica.abandoned("member 3 went on")
+    cell[1].replica._peer_events.abandoned("member 3 went on")
     assert isinstance(cell[1].errors.pop(), CellAbandoned)
     assert not cell[1].replica.writable
 
@@ -240,7 +241,7 @@ def before(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Cell, lis
     cell.settle()
     effects = list(cell[3].journal.effects)
     lose_majority(cell)
-    (cell[3].directory / "peers").write_bytes(b"whom the old cell knew")
+    Incarnations(str(cell[3].directory)).admit(1, b"1" * 16)
     # The checkpoint is written in several transactions, each of which may be the last.
     monkeypatch.setattr(increment_module, "PORTION_ITEMS", 3)
     monkeypatch.setattr(checkpoint_module, "TRANSACTION_ITEMS", 6)

@@ -59,7 +59,7 @@ def test_damaged_follower_is_repaired_without_an_election(cell: Cell, damage: st
     DAMAGE[damage](cell[2])
     assert refusal(cell[2]).endswith(REPAIRED_AT_NEXT_START)
     assert "being repaired" in cell[2].start().replica.stall
-    cell[1].replica.unreachable(2)
+    cell[1].replica._peer_events.unreachable(2)
     cell.run_until(lambda: not (cell[2].directory / "repair").exists())
     cell.check()
     assert (cell[2].replica.stall, cell[2].replica.term) == ("", term)
@@ -107,7 +107,7 @@ def test_crash_at_any_step_of_the_repair_keeps_the_floor(cell: Cell, monkeypatch
         with monkeypatch.context() as patch:
             patch.setattr(Files, "rename", rename_or_fail)
             assert "ends here" in refusal(member)
-        assert member.start().replica._floor == expected
+        assert member.start().replica._startup.floor == expected
         member.kill()
 
 
@@ -151,7 +151,7 @@ def test_member_that_lost_its_tail_stays_out_after_the_next_election(cell: Cell)
 
 
 def test_diverged_member_takes_the_state_of_the_leader(cell: Cell) -> None:
-    cell[2].replica._fail(StateDiverged("its digest differs"))
+    cell[2].replica._life.fail(StateDiverged("its digest differs"))
     cell[2].kill()
     assert not cell[2].start().journal.effects
     cell.write(1)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.replica.cell import Cell, TestMember
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin, read_meta
 from znoded.zab_raft.storage.files import Files
@@ -127,12 +127,15 @@ def test_a_copy_of_a_seed_never_has_the_incarnation_of_the_member_that_it_became
     backups: Backups, quick_path: Path
 ) -> None:
     member = seeded(quick_path / "cell", {1: backups.new})[1]
-    incarnations = set()
-    for _ in range(2):
-        member.start()
-        incarnations.add(member.replica.directory.meta.incarnation)
-        stop_waiting(member)
-    assert len(incarnations) == 2
+
+    def incarnation() -> str:
+        stop_waiting(member.start())
+        return member.replica.directory.meta.incarnation
+
+    first = incarnation()
+    assert incarnation() == first  # a restart is no copy
+    shutil.copytree(member.directory.rename(quick_path / "original"), member.directory)
+    assert incarnation() != first
 
 
 def test_a_backup_without_its_checkpoint_does_not_start(backups: Backups, quick_path: Path) -> None:
@@ -144,7 +147,7 @@ def test_a_backup_without_its_checkpoint_does_not_start(backups: Backups, quick_
 def standalone_directory(path: Path) -> tuple[Path, list[bytes]]:
     """That of a standalone member whose last writes are only in its log, and all its writes."""
     cell = Cell(path, members=2)
-    cell.roster = Roster()
+    cell.roster = Membership()
     cell[2].start()
     cell.run_until(lambda: cell[2].replica.leads)
     written = cell.write(2, 2)
@@ -211,7 +214,7 @@ def test_a_standalone_directory_that_waited_for_a_cell_can_be_standalone_again(q
     cell = seeded(quick_path / "cell", {1: directory})
     stop_waiting(cell[1].start())
     assert read_meta(str(cell[1].directory)).seed is Origin.STANDALONE
-    cell.roster = Roster()
+    cell.roster = Membership()
     cell[1].start()
     cell.run_until(lambda: cell[1].replica.leads)
     assert set(written) <= set(cell[1].journal.effects)
@@ -225,4 +228,23 @@ def test_a_standalone_directory_that_never_began_is_an_empty_one(quick_path: Pat
     directory.set_meta(replace(directory.meta, format=1))
     directory.close()
     cell.start().write(2)
+    end(cell)
+
+
+def test_a_founder_that_was_cut_short_still_has_the_same_seed_as_the_others(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cut(*_arguments: object) -> None:
+        raise PowerCut
+
+    directory, written = standalone_directory(quick_path / "alone")
+    cell = seeded(quick_path / "cell", {1: directory, 3: directory})
+    with monkeypatch.context() as patch:
+        patch.setattr(DataDirectory, "enter_cell", cut)
+        for number in (3, 2, 1):
+            cell[number].start()
+    assert isinstance(cell[1].errors.pop(), PowerCut)
+    cell[1].stop()
+    cell[1].start()
+    cell.run_until(lambda: set(written) <= set(cell[3].journal.effects))
     end(cell)

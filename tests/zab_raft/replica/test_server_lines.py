@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.zab_raft.replica.server_lines import (
+from znoded.zab_raft.membership.server_lines import (
     BadServers,
     Member,
     NoNumber,

@@ -37,6 +37,11 @@ def test_new_checkpoint_is_empty(tmp_path: Path) -> None:
     assert table(store, b"nodes") == {}
 
 
+def test_a_missing_directory_is_made_so_that_an_owner_who_is_not_root_can_enter_it(tmp_path: Path) -> None:
+    Checkpoint(str(tmp_path / "new")).close()
+    assert (tmp_path / "new").stat().st_mode & 0o700 == 0o700
+
+
 def test_changes_and_position_come_back_after_a_restart(tmp_path: Path) -> None:
     store = Checkpoint(str(tmp_path))
     store.write({b"nodes": {b"/b": b"2", b"/a": b"1", b"/c": b""}, b"meta": {b"zxid": b"7"}}, 7, 2)

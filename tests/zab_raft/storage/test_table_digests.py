@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.zab_raft.damage import flip_text
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.position import POSITION_TABLE
@@ -50,9 +51,8 @@ def test_every_flipped_bit_of_a_stored_value_is_refused_with_file_and_table(tmp_
     path = tmp_path / DATA_FILE
     whole = path.read_bytes()
     for value in values.values():
-        damaged = bytearray(whole)
-        damaged[whole.index(value) + 20] ^= 0x10
-        path.write_bytes(damaged)
+        path.write_bytes(whole)
+        flip_text(path, value[:21])
         store = Checkpoint(str(tmp_path))
         assert read(store, b"meta") == {b"zxid": b"7"}
         with pytest.raises(CheckpointDamaged, match=rf"{path} is damaged, table 'nodes'"):

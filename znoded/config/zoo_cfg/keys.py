@@ -112,7 +112,7 @@ def _cap_frames(result: Translation) -> None:
 
 
 def _in_cluster(result: Translation) -> bool:
-    return bool(result.result("cell.members"))
+    return bool(result.result("cluster.members"))
 
 
 def _has_tls(result: Translation) -> bool:
@@ -124,7 +124,7 @@ def _audits(result: Translation) -> bool:
 
 
 def _has_quorum_tls(result: Translation) -> bool:
-    return bool(result.result("cell.tls"))
+    return bool(result.result("cluster.tls"))
 
 
 def _other_than(pattern: str) -> Callable[[str], bool]:
@@ -179,6 +179,15 @@ def take_conditional_protections(result: Translation) -> None:
             result.problems.append(Problem(setting.name, "depends on a condition in the script; put it into zoo.cfg"))
 
 
+def drop_misspelt_switches(result: Translation) -> None:
+    """With `as_zookeeper`: Java takes anything but `true` for false, so clients have not met such a protection."""
+    for key in result.matching(SWITCHES.pattern) if result.as_zookeeper else ():
+        value = result.settings[key].value
+        if is_on(value) and not property_boolean(value) and not key.endswith("ostnameVerification"):
+            result.note(key, f"{shown(value)} has no effect, as in ZooKeeper: only true switches it on")
+            del result.settings[key]
+
+
 def refuse_what_is_lacking(result: Translation) -> None:
     """Apply `LACKING`, also to flags that a script sets only under a condition."""
     for setting in {(each.key, each.value): each for each in (*result.conditional, *result.settings.values())}.values():
@@ -202,7 +211,7 @@ NO_EFFECT = {
     r"oraclePath": "a quorum is always a majority, so a cluster of two needs both members",
     r"(quorum|observer|learner|leader|follower|multiAddress|fastleader)\..*|initLimit|syncLimit|syncEnabled|"
     r"connectToLearnerMasterLimit|electionAlg|electionPortBindRetry|cnxTimeout|quorumCnxnTimeoutMs|leaderServes|"
-    r"observerMasterPort|(group|weight)\..*": ("members replicate with Raft, see [cell]"),
+    r"observerMasterPort|(group|weight)\..*": ("members replicate with Raft, see [cluster]"),
     r"peerType": "as in ZooKeeper, the role in the server line counts",
     r"localSessions.*": "every session is known to all members",
     r"version": "the cluster keeps the version of its membership itself",

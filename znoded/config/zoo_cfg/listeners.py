@@ -71,7 +71,7 @@ def put_admin(result: Translation) -> None:
     number, host = result.get("admin.serverPort", port), result.get("admin.serverAddress", _interface)
     result.put("admin.listen", bound_at(ADMIN_PORT if number is None else number, host or LOOPBACK), "admin.serverPort")
     # A server of an ensemble goes on without its admin server, and one of 3.4 has none: port 8080 may be another's.
-    if "admin.listen" not in result.overrides and (number is None or result.result("cell.members")):
+    if "admin.listen" not in result.overrides and (number is None or result.result("cluster.members")):
         result.put("admin.optional", True, "admin.serverPort")
     if host is None and result.matching(r"admin\.(enableServer|serverPort)") and "admin.listen" not in result.overrides:
         result.note("admin.serverAddress", f"is not set, so znoded listens on {LOOPBACK} only; ZooKeeper's is 0.0.0.0")

@@ -24,7 +24,7 @@ _SCRYPT_COST = 1 << 14
 def put_protection(result: Translation) -> None:
     """TLS first: it may stand in for Kerberos."""
     asking = [key for key in ("sslQuorum", "portUnification", *SASL_KEYS) if result.get(key, is_on)]
-    if not result.result("cell.members"):
+    if not result.result("cluster.members"):
         for key in asking:
             result.note(key, "has no effect, what it is for is not in use")
         return
@@ -37,14 +37,14 @@ def _put_tls(result: Translation, dials_tls: bool, is_unified: bool) -> None:
     if not (dials_tls or is_unified):
         return
     asked_by = "sslQuorum" if dials_tls else "portUnification"
-    if not tls.put_table(result, "cell.tls", tls.QUORUM, asked_by, tls.client_auth(tls.QUORUM, result)):
+    if not tls.put_table(result, "cluster.tls", tls.QUORUM, asked_by, tls.client_auth(tls.QUORUM, result)):
         return
     for setting, name in HOST_CHECKS.items():
         if (is_checked := result.get(setting, is_on)) is not None:
-            result.put(f"cell.tls.{name}", is_checked, setting)
+            result.put(f"cluster.tls.{name}", is_checked, setting)
     if is_unified:
-        result.put("cell.tls.port_unification", True, "portUnification")
-        result.put("cell.tls.dial_plain", not dials_tls, "sslQuorum")
+        result.put("cluster.tls.port_unification", True, "portUnification")
+        result.put("cluster.tls.dial_plain", not dials_tls, "sslQuorum")
 
 
 def _put_secret(result: Translation, asked_by: str) -> None:
@@ -62,7 +62,7 @@ def _put_secret(result: Translation, asked_by: str) -> None:
     elif logins := _logins(learner, server):
         if any(sasl.refers_to_property(password) for _, password in logins):
             result.refuse(asked_by, f"a password in {path} refers to a system property; write the password itself")
-        result.put("cell.secret", _derive(logins), asked_by)
+        result.put("cluster.secret", _derive(logins), asked_by)
         result.note(asked_by, "members prove a secret derived from the JAAS logins, so all need the same user list")
     else:
         result.refuse(asked_by, f"{path} has no section {learner_section} with a username and a password")
@@ -87,10 +87,10 @@ def _derive(logins: tuple[tuple[str, str], ...]) -> str:
 
 def _demand_certificates(result: Translation, asked_by: str) -> None:
     """Any certificate of the CA would be weaker than a member's principal, so the hosts must be checked too."""
-    table = result.result("cell.tls")
+    table = result.result("cluster.tls")
     is_demanded = table and "client_auth" not in table and "port_unification" not in table
     if is_demanded and all(table.get(name, True) for name in HOST_CHECKS.values()):
-        result.put("cell.tls.verify_hosts", True, asked_by)
+        result.put("cluster.tls.verify_hosts", True, asked_by)
         result.note(asked_by, "members authenticate each other with their certificates, not with Kerberos")
         return
     result.refuse(

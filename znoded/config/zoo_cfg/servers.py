@@ -7,10 +7,10 @@ import re
 from dataclasses import dataclass, replace
 
 from znoded.config.addresses import EVERY_INTERFACE, endpoint_at
-from znoded.config.text_files import read_text
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
 from znoded.config.zoo_cfg.translation import Translation, boolean
+from znoded.input_files import read_text
 
 LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[HOST:]CLIENT_PORT]"
 #: On each of these Java listens on every interface, for IPv4 and IPv6.
@@ -90,21 +90,21 @@ def put_members(result: Translation) -> None:
         if result.table.get("member", 0) > MEMBER_MOST:
             del result.table["member"]  # a standalone ZooKeeper does not use it either
         return
-    result.origins["cell.members"] = "server.N"
+    result.origins["cluster.members"] = "server.N"
     if _refuse_high_numbers(lines, result):
         return
     if len(lines) > 1 and all(line.host in WILDCARDS for line in lines.values()):
         result.note(f"server.{min(lines)}", "no server line names a host, so all members are on this machine")
         lines = {number: replace(line, host=_loopback_of(line.host)) for number, line in lines.items()}
     for number, line in lines.items():
-        result.put(f"cell.members.{number}", _member(line), f"server.{number}")
+        result.put(f"cluster.members.{number}", _member(line), f"server.{number}")
     if dynamic := result.text("dynamicConfigFile"):
-        result.put("cell.dynamic_file", os.path.abspath(dynamic), "dynamicConfigFile")
+        result.put("cluster.dynamic_file", os.path.abspath(dynamic), "dynamicConfigFile")
     if own := own_line(result):
         key, line = own
         is_everywhere = everywhere or line.host in WILDCARDS
         # `localhost` stays a name here: the other members may resolve it to either loopback address.
-        result.put("cell.listen", endpoint_at(str(line.port), "" if is_everywhere else line.host), key)
+        result.put("cluster.listen", endpoint_at(str(line.port), "" if is_everywhere else line.host), key)
     _check_quorum_is_a_majority(lines, result)
 
 

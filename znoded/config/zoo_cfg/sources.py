@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 
 import javaproperties
 
-from znoded.config.text_files import read_text
 from znoded.config.zoo_cfg.shell import UNKNOWN, Script
 from znoded.config.zoo_cfg.translation import Setting, Translation
+from znoded.input_files import read_text
 
 PREFIX = "zookeeper."
 JAAS_FILE = "java.security.auth.login.config"
@@ -24,11 +24,10 @@ FLAG_VARIABLES = (
     *("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS", "EXTRA_ARGS", "PULSAR_EXTRA_OPTS"),
     *("SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"),
 )
-#: ZooKeeper's system properties that have no prefix.
-UNPREFIXED = re.compile(
-    rf"{re.escape(JAAS_FILE)}|{re.escape(KRB5_CONF)}|{re.escape(KRB5_REALM)}|"
-    r"jute\.maxbuffer|readonlymode\.enabled|znode\.container\..*"
-)
+#: ZooKeeper makes a key of zoo.cfg a system property with the prefix, so it takes these from JVM flags only.
+FLAG_ONLY = re.compile(r"jute\.maxbuffer|readonlymode\.enabled|znode\.container\..*")
+#: ZooKeeper's system properties that have no prefix. The first three name what a flag elsewhere may name too.
+UNPREFIXED = re.compile(rf"{re.escape(JAAS_FILE)}|{re.escape(KRB5_CONF)}|{re.escape(KRB5_REALM)}|{FLAG_ONLY.pattern}")
 #: Keys that ZooKeeper takes from zoo.cfg only; a JVM flag of that name does nothing.
 FILE_ONLY = re.compile(
     r"dataDir|dataLogDir|(client|secureClient)Port(Address)?|clientPortListenBacklog|tickTime|maxClientCnxns|"
@@ -79,11 +78,13 @@ def _file_settings(path: str, result: Translation) -> dict[str, Setting]:
         found[setting.key] = setting
     for prefixed in [found.pop(key) for key in list(found) if key.startswith(PREFIX)]:
         key = prefixed.key.removeprefix(PREFIX)
-        if key in found or LOOSENING.fullmatch(key):
+        if key in found or LOOSENING.fullmatch(key) or result.as_zookeeper:
             result.notes.append(f"{prefixed.name}: has no effect, as in ZooKeeper: keys of zoo.cfg have no prefix")
         else:
             result.notes.append(f"{prefixed.name}: is read as {key}; ZooKeeper ignores it because of its prefix")
             found[key] = Setting(key, prefixed.value, raw=prefixed.raw)
+    for key in [key for key in found if result.as_zookeeper and FLAG_ONLY.fullmatch(key)]:
+        result.notes.append(f"{found.pop(key).name}: has no effect, as in ZooKeeper: write -D{key} into java.env")
     return found
 
 
@@ -99,6 +100,8 @@ def _add_flags(result: Translation, environment: Mapping[str, str]) -> None:
             if re.match(f"{UNKNOWN}|-D(zookeeper[^=]*)?{UNKNOWN}|@", flag):
                 why = "takes flags from a command or a file, so a protection could be missed; write the flags out"
                 result.refuse(f"{variable} (in {source})", why)
+            elif result.as_zookeeper and FLAG_ONLY.fullmatch(flag.partition("=")[0].partition(f"-D{PREFIX}")[2]):
+                result.notes.append(f"{flag} (in {source}): has no effect, as in ZooKeeper: this flag has no prefix")
             elif setting := _setting(flag, source):
                 _add_flag(setting, result)
 

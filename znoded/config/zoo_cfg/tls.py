@@ -26,7 +26,7 @@ def client_auth(prefix: str, result: Translation) -> str:
 
 def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_for: str) -> bool:
     """Fill a TLS table for the setting `asked_by`; False, with nothing put, if a store is missing."""
-    is_cell = table == "cell.tls"
+    is_cell = table == "cluster.tls"
     stores = {"keyStore": "certificate"}
     if is_cell or asks_for != "none":
         stores["trustStore"] = "ca" if is_cell else "client_ca"

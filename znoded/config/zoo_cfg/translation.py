@@ -42,6 +42,8 @@ class Translation:
 
     path: str
     overrides: Mapping[str, object]
+    #: Whether a setting that ZooKeeper ignores is left out. Otherwise it counts as its author meant it.
+    as_zookeeper: bool = False
     settings: dict[str, Setting] = field(default_factory=dict)
     #: JVM flags that hold or not, depending on conditions in a shell script.
     conditional: list[Setting] = field(default_factory=list)

@@ -176,6 +176,9 @@ class Block:
         """The paths whose znodes changed, their children included."""
         if self.kinds.count(DATA_CHANGED) == len(self.kinds):
             return Touched((), self._distinct_paths, ())
+        if self.kinds.count(CREATED) == len(self.kinds):
+            parents = {path.rpartition(b"/")[0] or b"/" for path in self.paths}  # `parent_of`, without a call for each
+            return Touched(self._distinct_paths, (), parents - self._distinct_paths)
         first_kinds = dict(zip(reversed(self.paths), reversed(self.kinds), strict=True))
         absent = [path for path, kind in first_kinds.items() if kind == CREATED]
         others = [path for path, kind in first_kinds.items() if kind != CREATED]

@@ -8,7 +8,7 @@ and what it is now if there was none.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace, merge
 from itertools import chain, groupby
 from operator import attrgetter
@@ -18,7 +18,7 @@ from znoded.jute.ops import Perm
 from znoded.tree.acl import Acls, Identities, allowed
 from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history.search import HistorySearch
-from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, Touch, Unreadable, first_revision
+from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import mzxid_of, pzxid_of
 
@@ -114,15 +114,17 @@ class _Unsorted(Exception):
 class History(HistorySearch):
     """The history of one tree. All its methods may raise Unreadable, when the checkpoint cannot be read for now."""
 
-    def __init__(self, tree: Tree, limit_bytes: int, retention_ms: int) -> None:
-        super().__init__(limit_bytes, retention_ms)
+    def __init__(
+        self, tree: Tree, limit_bytes: int, retention_ms: int, pulse: Callable[[], None], read_stored: ReadStored
+    ) -> None:
+        super().__init__(limit_bytes, retention_ms, pulse, read_stored)
         self._tree = tree
         #: No ACL has changed after this revision.
-        self._last_acl_revision = 0
+        self.last_acl_revision = 0
 
     def acl_changed(self, revision: int) -> None:
         """An ACL changed: the zxids in a Stat do not tell."""
-        self._last_acl_revision = revision
+        self.last_acl_revision = revision
 
     # ---- one znode
 
@@ -144,7 +146,7 @@ class History(HistorySearch):
         return pzxid_of(live) <= revision and self._is_itself_unchanged(live, revision)
 
     def _is_itself_unchanged(self, live: bytes, revision: int) -> bool:
-        return mzxid_of(live) <= revision and self._last_acl_revision <= revision
+        return mzxid_of(live) <= revision and self.last_acl_revision <= revision
 
     def _taken_back(self, path: bytes, revision: int, touches: Iterable[Touch]) -> PastNode | None:
         """The znode without its changes after `revision`, given who tells of them."""

@@ -35,7 +35,6 @@ from znoded.tree.history.segment import (
     with_checksum,
     without_checksum,
 )
-from znoded.tree.pulse import no_pulse
 from znoded.tree.tables import Changed
 
 #: The blocks of no segment, which a start reads into memory.
@@ -93,10 +92,10 @@ def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
 class HistoryLog:
     """All changes after the revision `oldest`, at most about `limit_bytes` of them."""
 
-    def __init__(self, limit_bytes: int, retention_ms: int) -> None:
+    def __init__(self, limit_bytes: int, retention_ms: int, pulse: Callable[[], None], read_stored: ReadStored) -> None:
         #: Called for each block that is packed: one revision can have very many.
-        self.pulse: Callable[[], None] = no_pulse
-        self.read_stored: ReadStored = nothing_stored
+        self.pulse = pulse
+        self.read_stored = read_stored
         self._limit_bytes = limit_bytes
         self._retention_ms = retention_ms
         #: Later revisions are not dropped for their age, whatever their times say: a leader's clock may be wrong.

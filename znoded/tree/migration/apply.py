@@ -23,6 +23,7 @@ from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands as ops
 from znoded.tree.migration.begin import UNBORN_ZXID, freeze
+from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.phases import Listener, NoListener, diverge, drop_clients, end_link, show_config, take_over
 from znoded.tree.migration.pieces import load_piece
@@ -132,6 +133,11 @@ class _Entry:
                 if op in (ops.LOAD, ops.LINK_UP, ops.LINK_DOWN, ops.LEGACY_TXN):
                     if migration.link and reader.long() == migration.link:
                         yield from self._from_link(op, session_id, attach, sequence, reader)
+                elif op == ops.SET_BOARD:
+                    if (board := Board.decode(reader)).version == migration.board.version + 1:
+                        # A cutover that was checked before an undo began has no effect.
+                        migration.generation += board.is_undoing != migration.board.is_undoing
+                        migration.board = board
                 elif sequence == migration.generation:
                     yield from self._decide(op, time_ms, command, reader)
 
@@ -347,7 +353,7 @@ class _Entry:
         tree.move_zxid(txn.zxid)
         tree.time_ms = txn.time_ms
         try:
-            error, body = apply_txn(tree, txn, asked)
+            error, body = apply_txn(tree, txn, asked, self._listener.rehearse)
         except Mismatch as mismatch:
             tree.move_zxid(zxid_before)
             reason = f"ZooKeeper's txn {txn.zxid:#x} does not fit the cell's tree: {mismatch}"

@@ -20,6 +20,7 @@ Any member may propose:
 
     BARRIER      comes back from ZooKeeper behind all that it had committed; the attach is the proposer's token
     NOTE         bytes for the other members, of no effect on the state
+    SET_BOARD    a `Board` (feature level 4)
 """
 
 from __future__ import annotations
@@ -29,12 +30,13 @@ from typing import NamedTuple
 
 from znoded.jute.primitives import Reader, encode_boolean, encode_buffer, encode_long
 from znoded.tree.commands import encode_command
+from znoded.tree.migration.board import Board
 from znoded.tree.migration.state import Phase
 
 BEGIN, CUTOVER, THAW, DISCARD, FINISH, SHOW_CONFIG, DIVERGE = range(-40, -47, -1)
 LINK, LOAD, LINK_UP, LINK_DOWN, LEGACY_TXN = range(-47, -52, -1)
-BARRIER, NOTE = -52, -53
-OPS = range(NOTE, BEGIN + 1)
+BARRIER, NOTE, SET_BOARD = -52, -53, -54
+OPS = range(SET_BOARD, BEGIN + 1)
 LINK_COUNT_BITS = 32
 
 BEGINNING = struct.Struct(">Bq")
@@ -96,3 +98,8 @@ def barrier(time_ms: int, token: int) -> bytes:
 def note(time_ms: int, payload: bytes) -> bytes:
     """Tell every member something."""
     return encode_command(time_ms, 0, 0, 0, NOTE, b"", payload)
+
+
+def set_board(time_ms: int, board: Board) -> bytes:
+    """Replace the board of the version before this one."""
+    return encode_command(time_ms, 0, 0, 0, SET_BOARD, b"", board.encode())

@@ -12,7 +12,7 @@ from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import data_of, version_of, with_data, with_version
 
 if TYPE_CHECKING:
-    from znoded.jute.txns import Txn
+    from znoded.jute.txns import Change, Txn
     from znoded.tree.tree import Tree
 
 _US_PER_MS = 1000
@@ -45,6 +45,9 @@ class Listener(Protocol):
     def stray_write(self, link: int, txn: Txn) -> None:
         """ZooKeeper took a client's write after the cutover."""
 
+    def rehearse(self, txn: Txn, change: Change) -> None:
+        """This change of a write that ZooKeeper has committed is applied next."""
+
 
 class NoListener:
     """For a tree that serves nobody."""
@@ -57,6 +60,7 @@ class NoListener:
     def retreated(self) -> None: ...
     def noted(self, payload: bytes) -> None: ...
     def stray_write(self, link: int, txn: Txn) -> None: ...
+    def rehearse(self, txn: Txn, change: Change) -> None: ...
 
 
 def end_link(tree: Tree, migration: Migration, listener: Listener) -> None:

@@ -113,6 +113,7 @@ def _remove_session(tree: Tree, session_id: int) -> None:
     if session_id not in tree.sessions or tree.sessions[session_id].ephemerals:
         raise JuteError("the removal of a session that cannot be removed")
     del tree.sessions[session_id]
+    tree.receipts.pop(session_id, None)
     tree.dirty.sessions.add(session_id)
 
 

@@ -14,6 +14,7 @@ from enum import IntEnum
 
 from znoded.jute.primitives import Reader, encode_buffer, encode_long, encode_vector
 from znoded.tree.commands import HEAD
+from znoded.tree.migration.board import Board
 
 #: As a session's sequence: its client is not known to be at the cell. It cannot write until it reconnects here.
 ELSEWHERE = -1
@@ -69,6 +70,7 @@ class Migration:
     #: Session id -> log index and command, in order.
     held: dict[int, list[tuple[int, bytes]]] = field(default_factory=dict)
     held_bytes: int = 0
+    board: Board = field(default_factory=Board)
 
     @property
     def serves_clients(self) -> bool:
@@ -105,7 +107,10 @@ class Migration:
         held = sorted(each for commands in self.held.values() for each in commands)
         texts = b"".join(map(encode_buffer, (self.reason, self.servers, self.own_config)))
         waiting = encode_vector(held, lambda each: encode_long(each[0]) + encode_buffer(each[1]))
-        return fixed + texts + waiting + (encode_long(self.restored_zxid) if self.restored_zxid else b"")
+        board = self.board.encode() if self.board.version else b""
+        return (
+            fixed + texts + waiting + (encode_long(self.restored_zxid) if self.restored_zxid or board else b"") + board
+        )
 
     @classmethod
     def decode(cls, stored: bytes) -> Migration:
@@ -120,4 +125,5 @@ class Migration:
         for _ in range(reader.int()):
             migration.hold(reader.long(), reader.buffer() or b"")
         migration.restored_zxid = reader.long() if reader.remaining else 0
+        migration.board = Board.decode(reader) if reader.remaining else Board()
         return migration

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_ustring
-from znoded.jute.txns import Change, CloseSession, Create, CreateSession, Delete, Failed, SetAcl, SetData, Txn
-from znoded.tree import keyspace, quota
+from znoded.jute.txns import Change, Check, CloseSession, Create, CreateSession, Delete, Failed, SetAcl, SetData, Txn
+from znoded.tree import quota
 from znoded.tree.acl import Acls
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import RESERVED, remove_node
@@ -27,6 +30,7 @@ from znoded.tree.znode import (
     stat_of,
     version_of,
     with_child_created,
+    with_creates,
     with_data,
     with_next_aversion,
     with_version,
@@ -39,7 +43,10 @@ if TYPE_CHECKING:
 _CREATED, _DATA_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_DATA_CHANGED)
 _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 _KNOWN_ERRORS = frozenset(map(int, ErrorCode))
-_WITH_STAT = (Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL)
+#: Every create but the oldest is answered with a Stat.
+_WITH_STAT = ops_with(Trait.CREATE) - {Op.CREATE}
+#: Is shown each change just before it is made.
+Rehearse = Callable[[Txn, Change], None]
 
 
 class Mismatch(Exception):
@@ -49,13 +56,17 @@ class Mismatch(Exception):
         super().__init__(f"{path[:200].decode(errors='replace')!r} {problem}")
 
 
-def apply_txn(tree: Tree, txn: Txn, asked: Asked) -> tuple[int, bytes]:
+def _unrehearsed(txn: Txn, change: Change) -> None: ...
+
+
+def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehearsed) -> tuple[int, bytes]:
     """Apply a txn at the tree's zxid. Returns the error and the record of the reply. Raises Mismatch."""
     if txn.op == Op.MULTI:
-        return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, asked.detail)
+        return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, asked.detail, rehearse)
     (change,) = txn.changes
     if type(change) is Failed:
         return _known(change.error), b""
+    rehearse(txn, change)
     if type(change) is CreateSession:
         add_session(tree, txn.session, change.timeout_ms)
     elif type(change) is CloseSession:
@@ -67,20 +78,21 @@ def apply_txn(tree: Tree, txn: Txn, asked: Asked) -> tuple[int, bytes]:
 
 
 def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
-    """ZooKeeper has this session."""
-    if session_id not in tree.sessions:
-        tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), 0, ELSEWHERE)
-        tree.dirty.sessions.add(session_id)
+    """ZooKeeper has this session. It owns the ephemerals that came before it, as it would after a restart."""
+    if session_id == NO_OWNER or session_id in tree.sessions:
+        return
+    session = tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), 0, ELSEWHERE)
+    tree.dirty.sessions.add(session_id)
+    for path in [path for path, owner in tree.kept.items() if owner == session_id]:
+        del tree.kept[path]
+        session.own(path)
 
 
 def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
     """Give a znode this ACL; an empty one is open, as in ZooKeeper. Returns what is stored."""
-    stored, before = tree.stored_acl(acl) if acl else None, tree.acls.pop(path, None)
-    if stored is not None:
-        tree.acls[path] = stored
-    if stored is not None or before is not None:
-        tree.keyspace_bytes += keyspace.acl_bytes(stored) - keyspace.acl_bytes(before)
-        tree.dirty.acls.add(path)
+    stored = tree.stored_acl(acl) if acl else None
+    if stored is not None or path in tree.acls:
+        tree.replace_acl(path, stored)
     return stored
 
 
@@ -94,10 +106,12 @@ def _failed_multi(txn: Txn) -> bytes:
     return b"".join(MULTI_HEADER.pack(Op.ERROR, False, error) + encode_int(error) for error in errors) + MULTI_END
 
 
-def _multi(tree: Tree, txn: Txn, wants_stat: bytes) -> bytes:
+def _multi(tree: Tree, txn: Txn, wants_stat: bytes, rehearse: Rehearse) -> bytes:
     results = []
     with Undo(tree):
         for place, change in enumerate(txn.changes):
+            if type(change) is not Check:
+                rehearse(txn, change)
             op = Op.SET_DATA if type(change) is SetData else Op.DELETE if type(change) is Delete else Op.CHECK
             if type(change) is Create:
                 op = Op.CREATE2 if change.op in _WITH_STAT or wants_stat[place : place + 1] == b"\1" else Op.CREATE
@@ -136,9 +150,11 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     owner, data_bytes = txn.session if create.is_ephemeral else NO_OWNER, len(create.data or b"")
     stat = new_stat(txn.zxid, txn.time_ms, owner, data_bytes)
     node = encode_buffer(create.data) + stat
+    creates = _creates_after(tree, parent, create)
     tree.replace(path, node)
-    tree.replace(parent, with_child_created(parent_node, txn.zxid))
-    tree.created[parent] = next_count(tree.created.get(parent, 0))
+    parent_after = with_child_created(parent_node, txn.zxid)
+    tree.replace(parent, with_creates(parent_after, creates, txn.zxid) if tree.level >= Level.SAFETY else parent_after)
+    tree.created[parent] = creates
     tree.dirty.created.add(parent)
     tree.link(path, parent, owner)
     acl = put_acl(tree, path, create.acl)
@@ -154,6 +170,19 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     if tree.tenants is not None:
         tree.tenants.changed(path, 1, data_bytes)
     return stat
+
+
+def _creates_after(tree: Tree, parent: bytes, create: Create) -> int:
+    """ZooKeeper's servers can differ in this counter, and the leader's names the child. The cluster's never goes back.
+
+    Where it wraps, and in very old txns, it is not positive.
+    """
+    ours, theirs = tree.created.get(parent, 0), create.parent_cversion
+    if tree.level < Level.SAFETY or ours < 0 or theirs <= 0:
+        return next_count(ours)
+    if theirs <= ours and create.path.endswith(b"%010d" % (theirs - 1)):
+        raise Mismatch(create.path, f"got a sequence number there that is below the {ours} given out before")
+    return max(ours, theirs)
 
 
 def _set_data(tree: Tree, txn: Txn, change: SetData) -> bytes:

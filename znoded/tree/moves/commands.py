@@ -40,13 +40,17 @@ FREEZE, THAW, RELEASE, RECEIVE, LOAD, ACTIVATE, PURGE, FORGET, END_SESSIONS = ra
 #: In one END_SESSIONS.
 SESSIONS_MOST = 2_000
 #: No number of a step is above this, so that zxids and generations keep room to grow.
-NUMBER_MOST = 1 << 62
+MAX_NUMBER = 1 << 62
 
+_US_PER_MS = 1000
 _NUMBERS = struct.Struct(">5Q")
 
 
 class Step(NamedTuple):
-    """The record of a command. With RECEIVE and ACTIVATE, `zxid` and `lead` (see `jumps`) are the source's."""
+    """The record of a command. With RECEIVE and ACTIVATE, `zxid` and `lead` (see `jumps`) are the source's.
+
+    With FREEZE, `lead` is the target's.
+    """
 
     name: bytes
     move_id: int
@@ -69,7 +73,7 @@ class Step(NamedTuple):
         reader = Reader(record)
         move_id, generation, number, zxid, lead = numbers = reader.unpack(_NUMBERS)
         name, cell, url, payload = (reader.buffer() or b"" for _ in range(4))
-        if max(numbers) > NUMBER_MOST or name == b"zookeeper" or not check_name(name):
+        if max(numbers) > MAX_NUMBER or name == b"zookeeper" or not check_name(name):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         return cls(name, move_id, generation, number, zxid, lead, _text(cell), _text(url), payload)
 
@@ -150,11 +154,19 @@ def _freeze(tree: Tree, step: Step) -> None:
     _require(placement.phase is Phase.SETTLED and placement.generation == step.generation < step.number)
     _require(tree.tenants is not None and step.name in tree.tenants.by_name)
     _begin(tree, step, Phase.FROZEN, generation=step.number, total=0, was_away=False)
+    if tree.level >= Level.SAFETY:
+        tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))
 
 
 def _thaw(tree: Tree, step: Step) -> None:
-    """After the release only for an operator who knows that the target's copy is gone."""
+    """After the release only for an operator who knows that the target's copy is gone.
+
+    The target may have given out tokens by then, or after a restore. None of them is ahead of the clock (see `jumps`).
+    """
     placement = _current(tree, step, Phase.FROZEN, Phase.RELEASED)
+    may_have_left = placement.phase is Phase.RELEASED or tree.jumps.precedes_loss(placement.start_zxid)
+    if may_have_left and tree.level >= Level.SAFETY:
+        tree.move_zxid(max(tree.zxid, min(tree.time_ms * _US_PER_MS + tree.jumps.lead, MAX_NUMBER)))
     generation = placement.generation + (2 if placement.phase is Phase.FROZEN else 1)
     _enter(tree, step, Phase.SETTLED, generation=generation, is_aborted=True)
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import Acl
-from znoded.tree import keyspace, quota
+from znoded.tree import quota
 from znoded.tree.acl import READ, Acls
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import CREATED, DATA_CHANGED, PARENT_END
@@ -42,9 +42,7 @@ def load(tree: Tree, item: Item) -> None:
     tree.replace(path, node)
     tree.link(path, parent_of(path), NO_OWNER)
     if acl is not None:
-        tree.acls[path] = tree.interned(acl)
-        tree.keyspace_bytes += keyspace.acl_bytes(acl)
-        tree.dirty.acls.add(path)
+        tree.replace_acl(path, tree.interned(acl))
     if created is not None:
         tree.created[path] = created
         tree.dirty.created.add(path)

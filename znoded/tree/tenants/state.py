@@ -11,9 +11,10 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, allowed
+from znoded.tree.keyspace import acl_bytes
 from znoded.tree.moves.state import tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy
-from znoded.tree.znode import data_bytes_of, data_of, mzxid_of, owner_of
+from znoded.tree.znode import STAT_BYTES, data_bytes_of, data_of, mzxid_of, owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -23,6 +24,12 @@ ROOT = b"/zookeeper/tenants"
 BEHIND_ROOT = ROOT + b"0"
 _ROOT_SLASH = ROOT + b"/"
 _QUOTAS, _LOCK_DELAYS = b"/zookeeper/quota", b"/zookeeper/lock_delay"
+_SETTINGS = (_QUOTAS + b"/", _LOCK_DELAYS + b"/")
+#: The longest value in a tenant's part of `_SETTINGS`. Each znode there counts as if it had one.
+SETTING_BYTES = 1024
+#: What each znode of `max_znodes` adds to the limit of a tenant's overhead, and what any tenant may have.
+OVERHEAD_BYTES_PER_ZNODE = 4096
+MIN_OVERHEAD_BYTES = 256 * 1024
 _CACHED_VERDICTS = 16_384
 _FINDINGS_KEPT = 100
 
@@ -36,14 +43,18 @@ class Finding(NamedTuple):
 
 
 class Tenant:
-    """`znodes` includes the top one; `data_bytes` is their values together. The two counters are not replicated."""
+    """`znodes` includes the top one, and `data_bytes` is their values together.
 
-    __slots__ = ("data_bytes", "name", "policy", "quota_refusals", "secrets_found", "znodes")
+    `overhead_bytes` is what else it stores: paths, Stats and ACLs, and its quotas and lock-delays below /zookeeper.
+    `quota_refusals` and `secrets_found` are not replicated.
+    """
+
+    __slots__ = ("data_bytes", "name", "overhead_bytes", "policy", "quota_refusals", "secrets_found", "znodes")
 
     def __init__(self, name: bytes, policy: Policy) -> None:
         self.name = name
         self.policy = policy
-        self.znodes = self.data_bytes = self.quota_refusals = self.secrets_found = 0
+        self.znodes = self.data_bytes = self.overhead_bytes = self.quota_refusals = self.secrets_found = 0
 
     def has_room(self, value_bytes: int, added_nodes: int, added_bytes: int) -> bool:
         """Whether the quotas allow a write. Above a total, what does not add to it is allowed."""
@@ -53,6 +64,15 @@ class Tenant:
             and (added_nodes <= 0 or policy.max_znodes is None or self.znodes + added_nodes <= policy.max_znodes)
             and (added_bytes <= 0 or policy.max_bytes is None or self.data_bytes + added_bytes <= policy.max_bytes)
         )
+
+    def overhead_limit(self, keyspace_limit_bytes: int) -> int | None:
+        """None for a tenant whose policy limits no total."""
+        policy, limit_bytes = self.policy, keyspace_limit_bytes // 2
+        if policy.max_znodes is not None:
+            limit_bytes = min(limit_bytes, policy.max_znodes * OVERHEAD_BYTES_PER_ZNODE)
+        elif policy.max_bytes is None:
+            return None
+        return max(limit_bytes, MIN_OVERHEAD_BYTES)
 
 
 class Tenants:
@@ -74,6 +94,10 @@ class Tenants:
     def of(self, path: bytes) -> Tenant | None:
         """The tenant that a path belongs to."""
         return self.by_name.get(path[1:].partition(b"/")[0])
+
+    def charged_for(self, path: bytes) -> Tenant | None:
+        """The tenant whose overhead a znode adds to."""
+        return self.by_name.get(tenant_of(path)) if is_setting(path) else self.of(path)
 
     # ---- roles
 
@@ -142,6 +166,14 @@ class Tenants:
         if tenant is not None:
             tenant.znodes += added_nodes
             tenant.data_bytes += added_bytes
+        if added_nodes:
+            self.count_overhead(path, added_nodes, 0)
+
+    def count_overhead(self, path: bytes, added_nodes: int, added_acl_bytes: int) -> None:
+        """A znode came or went, or its ACL changed."""
+        tenant = self.charged_for(path)
+        if tenant is not None:
+            tenant.overhead_bytes += overhead_bytes(path, added_nodes, added_acl_bytes)
 
     def refresh(self, path: bytes) -> None:
         """If `path` is that of a policy, put in force what it holds now."""
@@ -173,16 +205,27 @@ class Tenants:
             return None
 
     def _counted(self, tenant: Tenant) -> Tenant:
-        nodes, children = self._tree.nodes, self._tree.children
-        top = b"/" + tenant.name
-        waiting = [top] if top in nodes else []
+        nodes, children, acls = self._tree.nodes, self._tree.children, self._tree.acls
+        waiting = [top for root in (b"/", *_SETTINGS) if (top := root + tenant.name) in nodes]
         while waiting:
             self._tree.pulse()
             path = waiting.pop()
-            tenant.znodes += 1
-            tenant.data_bytes += data_bytes_of(nodes[path])
+            tenant.overhead_bytes += overhead_bytes(path, 1, acl_bytes(acls.get(path)))
+            if not is_setting(path):
+                tenant.znodes += 1
+                tenant.data_bytes += data_bytes_of(nodes[path])
             waiting += children.get(path, ())
         return tenant
+
+
+def is_setting(path: bytes) -> bool:
+    """Whether `path` lies below /zookeeper/quota or /zookeeper/lock_delay."""
+    return path.startswith(_SETTINGS)
+
+
+def overhead_bytes(path: bytes, added_nodes: int, added_acl_bytes: int) -> int:
+    """What a change adds to a tenant's overhead."""
+    return added_nodes * (len(path) + STAT_BYTES + SETTING_BYTES * is_setting(path)) + added_acl_bytes
 
 
 def is_policy_path(path: bytes) -> bool:

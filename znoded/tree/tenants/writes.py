@@ -11,7 +11,17 @@ from znoded.tree.moves.state import tenant_of
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 from znoded.tree.tenants.scanner import find_secret
-from znoded.tree.tenants.state import ROOT, Finding, Tenant, Tenants, is_policy_path, name_in
+from znoded.tree.tenants.state import (
+    ROOT,
+    SETTING_BYTES,
+    Finding,
+    Tenant,
+    Tenants,
+    is_policy_path,
+    is_setting,
+    name_in,
+    overhead_bytes,
+)
 from znoded.tree.znode import owner_of
 
 if TYPE_CHECKING:
@@ -38,6 +48,23 @@ def check(
             _check_policy(tree, identities, name_in(path), value)
 
 
+def check_overhead(tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int) -> None:
+    """Refuse what would let a tenant fill the cluster with bytes that `max_bytes` does not count."""
+    if tenant := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes):
+        tenant.quota_refusals += 1
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+
+
+def overdrawn(tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int) -> Tenant | None:
+    """The tenant for whose sake `check_overhead` refuses, if it does."""
+    tenant = tree.tenants.charged_for(path) if tree.tenants is not None and tree.level >= Level.SAFETY else None
+    if tenant is None or (limit_bytes := tenant.overhead_limit(tree.keyspace_limit_bytes)) is None:
+        return None
+    added_bytes = overhead_bytes(path, added_nodes, added_acl_bytes)
+    is_full = added_bytes > 0 and tenant.overhead_bytes + added_bytes > limit_bytes
+    return tenant if is_full or (value_bytes > SETTING_BYTES and is_setting(path)) else None
+
+
 def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
     """Refuse a write to a tenant that is frozen for a move.
 
@@ -55,7 +82,7 @@ def is_ordinary_set(tenants: Tenants, identities: Identities, path: bytes, value
         return False
     tenant = tenants.of(path)
     if tenant is None:
-        return tenants.allows(WRITE, path, identities)
+        return not is_setting(path) and tenants.allows(WRITE, path, identities)
     return (
         tenants.grants(tenant, WRITE, path, identities)
         and tenant.has_room(len(value), 0, added_bytes)

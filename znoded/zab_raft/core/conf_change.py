@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import NamedTuple
@@ -19,6 +20,7 @@ from znoded.zab_raft.core.configuration import NONE, Configuration
 from znoded.zab_raft.core.errors import Reason, Refused
 
 STEP_BYTES = 12
+_LEAST_BINDING_BYTES = 12
 
 
 class StepKind(IntEnum):
@@ -42,12 +44,16 @@ class ChangeKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ConfChange:
-    """A change of the configuration, the data of a CONFIGURATION entry. `context` is the proposer's, and opaque."""
+    """A change of the configuration, the data of a CONFIGURATION entry. `context` is the proposer's, and opaque.
+
+    So are `bindings`, pairs of a member and its incarnation. They need feature level 4.
+    """
 
     kind: ChangeKind
     steps: tuple[Step, ...] = ()
     auto_leave: bool = False
     context: bytes = b""
+    bindings: tuple[tuple[int, bytes], ...] = ()
 
     @classmethod
     def of(cls, *steps: Step, context: bytes = b"") -> ConfChange:
@@ -63,6 +69,7 @@ class ConfChange:
                 encode_boolean(self.auto_leave),
                 encode_vector(self.steps, lambda step: encode_int(step.kind) + encode_long(step.member)),
                 encode_buffer(self.context),
+                encode_bindings(self.bindings) if self.bindings else b"",
             )
         )
 
@@ -74,9 +81,20 @@ class ConfChange:
         auto_leave = reader.boolean()
         steps = reader.vector(lambda reader: Step(StepKind(reader.int()), reader.long()), STEP_BYTES)
         context = reader.buffer()
+        bindings = read_bindings(reader) if reader.remaining > _LEAST_BINDING_BYTES else ()
         if steps is None or context is None or reader.remaining:
             raise JuteError("not a change of the configuration")
-        return cls(kind, tuple(steps), auto_leave, context)
+        return cls(kind, tuple(steps), auto_leave, context, bindings)
+
+
+def encode_bindings(bindings: Iterable[tuple[int, bytes]]) -> bytes:
+    """As jute: a vector of a long and a buffer, in order."""
+    return encode_vector(sorted(bindings), lambda binding: encode_long(binding[0]) + encode_buffer(binding[1]))
+
+
+def read_bindings(reader: Reader) -> tuple[tuple[int, bytes], ...]:
+    """Raises JuteError."""
+    return tuple(reader.vector(lambda reader: (reader.long(), reader.buffer() or b""), _LEAST_BINDING_BYTES) or ())
 
 
 LEAVE_JOINT = ConfChange(ChangeKind.LEAVE_JOINT)

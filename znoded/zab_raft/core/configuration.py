@@ -51,7 +51,7 @@ class Configuration:
 
     def has_left(self, member: int) -> bool:
         """The id was removed, so that its messages mean nothing any more."""
-        return member <= self.highest_id and member not in self.members
+        return member not in self.voters and member <= self.highest_id and member not in self.members
 
     def check(self) -> None:
         """Raise InvariantBroken unless this is a configuration that can be."""

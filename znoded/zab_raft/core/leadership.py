@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from znoded.zab_raft.core import quorum
@@ -50,7 +50,9 @@ class Leadership:
         self._seconders: set[int] = set()
         self._tail = Inflights(UNCOUNTED, raft.options.tail_bytes)
         self._pending_change = raft.log.last_index
+        self._term_start = raft.log.last_index + 1
         self._commit_is_news = False
+        self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
         self._check_elapsed = 0
         self._transfer_elapsed = 0
@@ -95,6 +97,11 @@ class Leadership:
     def read_behind(self, index: int) -> None:
         """Have the reads that are not begun yet see this entry, which may have to be committed first."""
         self._read_floor = index
+
+    def delay_commit_notices(self, members: Collection[int]) -> None:
+        """Until the next call, these members learn of a commit only from messages that they are sent anyway."""
+        self._notices_delayed = members
+        self._commit_is_news = True
 
     def transfer(self, target: int) -> None:
         """Hand over to a voter, if it catches up within an election timeout. Raises Refused."""
@@ -144,8 +151,9 @@ class Leadership:
             if not self._quorum_is_active():
                 self._raft.become_follower(self._raft.term, NOBODY)
                 return
+            heartbeats = self._options.election_ticks // self._options.heartbeat_ticks
             for progress in self.progress.values():
-                progress.check_storing(self._log.last_index)
+                progress.check_storing(self._log.last_index, heartbeats)
         self._check_snapshots()
         self._check_transfer()
         self.leave_joint()
@@ -173,10 +181,10 @@ class Leadership:
         if progress is None:
             return
         progress.heard()
-        progress.heartbeat_answered()
+        may_retry = progress.heartbeat_answered()
         if (
             progress.mode is Mode.PROBE
-            or progress.match_index < self._log.last_index
+            or (may_retry and progress.match_index < self._log.last_index)
             or progress.lacks_commit(self._log.committed)
         ):
             self._send_append(response.sender, even_if_empty=True)
@@ -189,9 +197,9 @@ class Leadership:
         The request says what the answer to a heartbeat would: its sender was in this term when the read had come. That
         holds for the sender's own reads alone; all others may have come later.
         """
-        raft, index = self._raft, self._log.committed
+        index = self._log.committed
         if request.sender in self._seconders and self._committed_in_term and self._read_floor <= index:
-            raft.send(ReadResponse(raft.id, request.sender, raft.term, request.request, index, refused=False))
+            self._answer_read(request.sender, request.request, index)
             if self.progress[request.sender].mode is Mode.PROBE:
                 self._send_heartbeats()  # it may lack what it has to see, and is sent that when it answers one
             return
@@ -224,12 +232,14 @@ class Leadership:
     def tell_commit(self) -> None:
         """Send an append, though it be empty, to those that can learn from it how far the log is committed.
 
-        Called once for all that came in meanwhile: most often the commit travels with the next entries.
+        Called once for all that came in meanwhile: most often the commit travels with the next entries. That of a
+        configuration change is never delayed: once it is applied, this member may send the other one nothing more.
         """
         if self._commit_is_news:
             self._commit_is_news = False
+            delayed = self._notices_delayed if self._pending_change <= self._log.applied else ()
             for member, progress in self.progress.items():
-                if progress.lacks_commit(self._log.committed):
+                if member != self._raft.id and member not in delayed and progress.lacks_commit(self._log.committed):
                     self._send_append(member, even_if_empty=True)
 
     def leave_joint(self) -> None:
@@ -243,7 +253,7 @@ class Leadership:
 
     @property
     def _committed_in_term(self) -> bool:
-        return self._log.matches(self._log.committed, self._raft.term)
+        return self._log.committed >= self._term_start
 
     def _advance_commit(self) -> bool:
         """Commit what a quorum stores, if it is of this term; what is before it comes along (Raft paper 5.4.2)."""
@@ -255,8 +265,9 @@ class Leadership:
         self._log.commit_to(index)
         self._tail.free_to(index)
         self._commit_is_news = True
-        self._confirm_reads()
-        self._begin_reads()
+        if not self._reads.is_empty:
+            self._confirm_reads()
+            self._begin_reads()
         return True
 
     # Replication
@@ -271,7 +282,8 @@ class Leadership:
     def _replicate(self) -> None:
         """Send what is new to all that can take it."""
         for member in self.progress:
-            self._fill_window(member)
+            if member != self._raft.id:
+                self._fill_window(member)
 
     def _probe(self) -> None:
         """Send an append to those whose match is not known, as to a new member."""
@@ -294,7 +306,7 @@ class Leadership:
         if previous_term is None:
             return self._send_snapshot(member, progress)
         entries: list[Entry] = []
-        if not progress.window.full:
+        if previous_index < self._log.last_index and progress.takes_entries:
             entries = self._log.slice(progress.next_index, self._log.last_index + 1, self._options.message_bytes)
         if not entries and not even_if_empty:
             return False
@@ -355,7 +367,8 @@ class Leadership:
         else:
             progress.window.free_to(response.index)
         progress.check()
-        self._advance_commit()
+        if response.index > self._log.committed:
+            self._advance_commit()
         self._commit_is_news = True
         self._fill_window(response.sender)
         self._finish_transfer(response.sender)
@@ -422,11 +435,15 @@ class Leadership:
             if read.origin == self._raft.id:
                 self._raft.read_confirmed(read.context, index)
             else:
-                self._raft.send(
-                    ReadResponse(self._raft.id, read.origin, self._raft.term, read.context, index, refused=False)
-                )
+                self._answer_read(read.origin, read.context, index)
         if reads:
             self._begin_reads()
+
+    def _answer_read(self, member: int, request: int, index: int) -> None:
+        """The member has to apply up to `index` now, so its commit notice cannot wait."""
+        if member in self._notices_delayed and member in self.progress and self.progress[member].lacks_commit(index):
+            self._send_append(member, even_if_empty=True)
+        self._raft.send(ReadResponse(self._raft.id, member, self._raft.term, request, index, False))
 
     # Proposals and handing over
 

@@ -20,6 +20,7 @@ class RaftLog:
     def __init__(self, stored: StoredLog, committed: int) -> None:
         self.stored = stored
         self.unstable = Unstable(stored.last_index + 1)
+        self.last_index = stored.last_index
         self.committed = max(committed, stored.snapshot.index)
         self.applied = stored.snapshot.index
         self.handed_out = self.applied
@@ -31,10 +32,6 @@ class RaftLog:
         """The first entry that is still there; its predecessor's term is known."""
         snapshot = self.unstable.snapshot
         return snapshot.index + 1 if snapshot else self.stored.first_index
-
-    @property
-    def last_index(self) -> int:
-        return self.unstable.last_index
 
     @property
     def last_term(self) -> int:
@@ -92,6 +89,7 @@ class RaftLog:
         if entries[0].index <= self.committed:
             raise InvariantBroken(f"entry {entries[0].index} is replaced, but up to {self.committed} all is committed")
         self.unstable.append(entries)
+        self.last_index = entries[-1].index
 
     def try_append(self, previous_index: int, previous_term: int, entries: Sequence[Entry], commit: int) -> int | None:
         """Take a leader's entries if they fit behind what is here: the last index that surely matches, or None.
@@ -138,7 +136,7 @@ class RaftLog:
         if snapshot.index <= self.committed:
             raise InvariantBroken(f"a snapshot of {snapshot.index}, but up to {self.committed} all is committed")
         self.unstable.restore(snapshot)
-        self.committed = snapshot.index
+        self.committed = self.last_index = snapshot.index
 
     def snapshot_stable(self, snapshot: Snapshot) -> None:
         """The snapshot became durable and is the machine's state."""
@@ -148,8 +146,6 @@ class RaftLog:
 
     def take_committed(self, most_bytes: int) -> list[Entry]:
         """Entries to apply next, each once: committed, and durable here."""
-        if self.committed <= self.handed_out:
-            return []  # the usual case, told without working out what is durable
         last = min(self.committed, self.stable_index)
         if self.unstable.snapshot is not None or last <= self.handed_out:
             return []

@@ -62,6 +62,13 @@ class LogEnd(NamedTuple):
 NO_FLOOR = LogEnd()
 
 
+class Partner(NamedTuple):
+    """The other of two voters. Nothing behind `committed` was committed without it."""
+
+    member: int
+    committed: LogEnd
+
+
 class Snapshot(NamedTuple):
     """A state of the machine: everything up to and including `index`, an entry of `term`, is applied to it.
 

@@ -17,7 +17,7 @@ A CoreFailure from any call is the end of this member: no further call is taken.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import wraps
 from typing import Concatenate, NamedTuple, ParamSpec, TypeVar
 
@@ -28,10 +28,12 @@ from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.leadership import UNCOUNTED, Leadership
 from znoded.zab_raft.core.messages import (
     NO_FLOOR,
+    NOBODY,
     Entry,
     HardState,
     LogEnd,
     Message,
+    Partner,
     Snapshot,
     VoteRequest,
     changes_among,
@@ -89,7 +91,8 @@ class Node:
     equal order with equal random numbers give equal Readies.
 
     `floor` is for a member that is repaired: where its log ended before it was discarded. Until the log has reached
-    that end again, the member does not campaign, and votes as if it still had the old log.
+    that end again, the member does not campaign, and votes as if it still had the old log. For a `partner`
+    it votes also without the entries that cannot have been committed.
 
     Raises InvariantBroken if what was stored cannot be so.
     """
@@ -102,8 +105,9 @@ class Node:
         random_below: Callable[[int], int],
         options: Options | None = None,
         floor: LogEnd = NO_FLOOR,
+        partner: Partner | None = None,
     ) -> None:
-        self.raft = Raft(member, stored, hard_state, options or Options(), random_below, floor)
+        self.raft = Raft(member, stored, hard_state, options or Options(), random_below, floor, partner)
         self._stored_vote = hard_state.term, hard_state.vote
         self._numbers_taken = 0
         self._numbers_stored = 0
@@ -132,6 +136,17 @@ class Node:
         return self.raft.leader
 
     @property
+    def leading_term(self) -> int:
+        """The term in which this member leads now; 0 if it does not."""
+        return self.raft.term if self.raft.leadership else 0
+
+    @property
+    def election_state(self) -> object:
+        """Unequal to the one before whenever the role, the term, the leader or the target of a transfer has changed."""
+        raft = self.raft
+        return raft.term, raft.leader, raft.tally, raft.leadership.transferee if raft.leadership else NOBODY
+
+    @property
     def configuration(self) -> Configuration:
         """The one in force at the applied index."""
         return self.raft.configuration
@@ -139,6 +154,16 @@ class Node:
     @property
     def committed_index(self) -> int:
         return self.raft.log.committed
+
+    @property
+    def committed_end(self) -> LogEnd:
+        """The last entry that is known to be committed."""
+        return LogEnd(self.raft.log.term(self.committed_index) or 0, self.committed_index)
+
+    @property
+    def has_unapplied_change(self) -> bool:
+        """The log has a change of the configuration that is not in effect here."""
+        return any(self.raft.log.changes(self.applied_index + 1, self.last_index + 1))
 
     @property
     def applied_index(self) -> int:
@@ -234,6 +259,15 @@ class Node:
         self._leadership().read_behind(index)
 
     @_unless_failed
+    def delay_commit_notices(self, members: Collection[int]) -> None:
+        """Until the next call, this leader sends these members no message that only tells of a commit.
+
+        They learn of it with the next entries or heartbeat, or when they ask for a read.
+        """
+        if self.raft.leadership:
+            self.raft.leadership.delay_commit_notices(members)
+
+    @_unless_failed
     def transfer_leader(self, target: int) -> None:
         """Hand this leadership over. Until that ends, proposals are refused. Raises Refused."""
         self._leadership().transfer(target)
@@ -271,31 +305,32 @@ class Node:
     def ready(self) -> Ready | None:
         """What is to be done next, each thing once; None if there is nothing."""
         raft = self.raft
+        log, unstable = raft.log, raft.log.unstable
         if raft.leadership:
             raft.leadership.tell_commit()
-        snapshot = raft.log.unstable.take_snapshot()
+        snapshot = unstable.snapshot and unstable.take_snapshot()
         # A snapshot is stored by itself: the machine is replaced, and nothing else changes with it.
-        entries = [] if snapshot else raft.log.unstable.take_entries()
+        entries = unstable.take_entries() if unstable.entries and not snapshot else []
         writes = bool(snapshot or entries or (raft.term, raft.vote) != self._stored_vote)
         messages, raft.messages = raft.messages, []
         after_sync: list[Message] = []
-        if not (snapshot and raft.log.unstable.entries):  # else they may promise entries of the next Ready
+        if not (snapshot and unstable.entries):  # else they may promise entries of the next Ready
             after_sync, raft.messages_after_sync = raft.messages_after_sync, []
         if after_sync and not writes and self._numbers_taken == self._numbers_stored:
             messages, after_sync = messages + after_sync, []  # all they depend on is durable
         must_store = writes or bool(after_sync)
-        committed = self._take_committed()
-        reads = self._take_reads()
+        committed = self._take_committed() if log.committed > log.handed_out else []
+        reads = self._take_reads() if raft.confirmed_reads or self._reads else []
         failed_reads, raft.failed_reads = raft.failed_reads, []
         if not (must_store or committed or reads or failed_reads or messages):
             return None
-        log_end = (snapshot.index, snapshot.term) if snapshot else (raft.log.last_index, raft.log.last_term)
+        log_end = (snapshot.index, snapshot.term) if snapshot else (log.last_index, log.last_term)
         if must_store:
             self._numbers_taken += 1
             self._stored_vote = raft.term, raft.vote
         return Ready(
             self._numbers_taken if must_store else 0,
-            HardState(raft.term, raft.vote, min(raft.log.committed, log_end[0])),
+            HardState(raft.term, raft.vote, min(log.committed, log_end[0])),
             log_end,
             must_store,
             snapshot,
@@ -359,11 +394,8 @@ class Node:
     def _take_reads(self) -> list[int]:
         """Those confirmed whose index is applied."""
         raft = self.raft
-        if raft.confirmed_reads:
-            self._reads += raft.confirmed_reads
-            raft.confirmed_reads = []
-        if not self._reads:
-            return []
+        self._reads += raft.confirmed_reads
+        raft.confirmed_reads = []
         applied = raft.log.applied
         reads = [context for context, index in self._reads if index <= applied]
         self._reads = [(context, index) for context, index in self._reads if index > applied]

@@ -32,6 +32,8 @@ class Progress:
         self.paused = False
         #: A heartbeat of the clock went out, and nothing was sent again yet because one was answered.
         self.may_retry = True
+        #: The first entry of the last probe that carried entries.
+        self._probed_index = 0
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
         self.recently_active = recently_active
@@ -39,6 +41,9 @@ class Progress:
         self.is_silent = False
         #: It has stored nothing for a whole election timeout, though there was something to store.
         self.is_stalled = False
+        #: It answered fewer than half of the heartbeats of the last election timeout.
+        self.is_patchy = False
+        self._answered_heartbeats = 0
         self._owes_entries = False
         self.window = window
 
@@ -51,24 +56,32 @@ class Progress:
     def may_send(self) -> bool:
         return self.mode is not Mode.SNAPSHOT and not self.paused
 
+    @property
+    def takes_entries(self) -> bool:
+        """A repeated probe carries none: heartbeats are answered while the first one is still on a slow way."""
+        return not self.window.full and not (self.mode is Mode.PROBE and self._probed_index == self.next_index)
+
     def heard(self) -> None:
         """The member answered something."""
         self.recently_active = True
         self.is_silent = False
 
-    def check_storing(self, last_index: int) -> None:
-        """An election timeout has passed; the leader's log ends at `last_index`."""
+    def check_storing(self, last_index: int, heartbeats: int) -> None:
+        """An election timeout has passed, with so many heartbeats; the leader's log ends at `last_index`."""
+        self.is_patchy, self._answered_heartbeats = 2 * self._answered_heartbeats < heartbeats, 0
         self.is_stalled = self._owes_entries
         self._owes_entries = self.match_index < last_index
 
-    def heartbeat_answered(self) -> None:
-        """What was sent before may be lost, so that something may be sent again: once for a heartbeat of the clock.
+    def heartbeat_answered(self) -> bool:
+        """Whether something may be sent again, as what was sent before may be lost: once for a heartbeat of the clock.
 
         A member that slept answers at once all that waited for it, and must not get an append for each.
         """
-        if self.may_retry:
-            self.may_retry = False
-            self.paused = False
+        if not self.may_retry:
+            return False
+        self._answered_heartbeats += 1
+        self.may_retry = self.paused = False
+        return True
 
     def become_probe(self) -> None:
         """Look for the match again; behind a snapshot that was sent, if it may have arrived."""
@@ -93,6 +106,8 @@ class Progress:
             raise InvariantBroken("an append was sent while a snapshot is under way")
         if self.mode is Mode.PROBE:
             self.paused = True
+            if size_bytes:
+                self._probed_index = self.next_index
         else:
             if size_bytes:
                 self.next_index = last_index + 1
@@ -138,6 +153,7 @@ class Progress:
         self.paused = False
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
+        self._probed_index = 0
         self.window.clear()
         self.sent_commit = min(self.sent_commit, next_index - 1)
 

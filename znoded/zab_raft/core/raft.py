@@ -25,6 +25,7 @@ from znoded.zab_raft.core.messages import (
     InstallSnapshot,
     LogEnd,
     Message,
+    Partner,
     ReadRequest,
     ReadResponse,
     Snapshot,
@@ -64,9 +65,11 @@ class Raft:
         options: Options,
         random_below: Callable[[int], int],
         floor: LogEnd,
+        partner: Partner | None,
     ) -> None:
         self.id = member
         self.floor = floor
+        self._partner = partner
         self.options = options
         self.log = RaftLog(stored, hard_state.commit)
         self.configuration = stored.snapshot.configuration
@@ -82,6 +85,7 @@ class Raft:
         self.failed_reads: list[int] = []
         self._random_below = random_below
         self._forwarded = ForwardedReads(random_below(REQUEST_IDS), options.reads)
+        self._acknowledged_index = 0  # to the present leader
         self._election_elapsed = 0
         self._request_elapsed = 0
         self._draw_timeout()
@@ -213,6 +217,7 @@ class Raft:
         self.leadership = None
         self.tally = None
         self.leader = leader
+        self._acknowledged_index = 0
         self._election_elapsed = 0
         self._draw_timeout()
 
@@ -292,12 +297,18 @@ class Raft:
         free = self.vote == request.sender or (self.vote == NOBODY and self.leader == NOBODY)
         ahead = request.pre_vote and request.term > self.term
         granted = (free or ahead) and self.log.is_up_to_date(request.last_index, request.last_term)
-        if (request.last_term, request.last_index) < self.floor:
+        if (request.last_term, request.last_index) < self._floor_for(request.sender):
             granted = False
         if granted and not request.pre_vote:
             self.vote = request.sender
             self._election_elapsed = 0
         self._answer_vote(request, granted)
+
+    def _floor_for(self, candidate: int) -> LogEnd:
+        """What the other of two voters lacks was never committed, and nobody else could ever supply it."""
+        if self._partner and self._partner.member == candidate:
+            return min(self.floor, self._partner.committed)
+        return self.floor
 
     def _answer_vote(self, request: VoteRequest, granted: bool) -> None:
         self.messages_after_sync.append(
@@ -370,18 +381,22 @@ class Raft:
 
     def _on_append(self, request: AppendRequest) -> None:
         self._follow(request.sender)
-        if not self.configuration.members or self._was_discarded(request.previous_index):
+        if not self.configuration.voters or self._was_discarded(request.previous_index):
             self._answer_append(request, request.previous_index, rejected=True, blank=True)
             return
         if request.previous_index < self.log.committed:
             self._answer_append(request, self.log.committed)
             return
+        committed = self.log.committed
         last_index = self.log.try_append(request.previous_index, request.previous_term, request.entries, request.commit)
         if last_index is None:
             self._reject(request)
             return
+        if not request.entries and last_index <= self._acknowledged_index and self.log.committed > committed:
+            return  # a commit notice. If the earlier answer was lost, the leader asks again, with no such news
         if changes_among(request.entries):
             self.log.check_changes()
+        self._acknowledged_index = max(self._acknowledged_index, last_index)
         self._answer_append(request, last_index)
 
     def _was_discarded(self, index: int) -> bool:

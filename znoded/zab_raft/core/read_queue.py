@@ -41,6 +41,10 @@ class ReadQueue:
         return len(self._collecting) >= self._most_waiting
 
     @property
+    def is_empty(self) -> bool:
+        return not self._in_flight and not self._collecting
+
+    @property
     def waiting(self) -> list[Read]:
         """All that were not answered."""
         return self._in_flight + self._collecting

@@ -21,17 +21,12 @@ class Unstable:
         self._writing_offset = offset
         self._writing_snapshot = False
 
-    @property
-    def last_index(self) -> int:
-        """That of the last entry; without entries, the one before them."""
-        return self.offset + len(self.entries) - 1
-
     def append(self, entries: Sequence[Entry]) -> None:
         """Put entries at their indexes; what was at or behind the first of them is gone."""
         first = entries[0].index
         place = first - self.offset
         if place > len(self.entries):
-            raise InvariantBroken(f"entries from {first} leave a gap behind {self.last_index}")
+            raise InvariantBroken(f"entries from {first} leave a gap behind {self.offset + len(self.entries) - 1}")
         if place == len(self.entries):
             self.entries += entries
         elif place <= 0:

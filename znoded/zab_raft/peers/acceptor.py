@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Protocol
 
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, verdict
@@ -86,7 +87,7 @@ class Acceptor(ServerFactory):
     noisy = False
 
     def __init__(
-        self, reactor: Any, gate: Gate, refusals: RefusalLog, guests: Guests, random_bytes: Callable[[int], bytes]
+        self, reactor: Reactor, gate: Gate, refusals: RefusalLog, guests: Guests, random_bytes: Callable[[int], bytes]
     ) -> None:
         self.reactor = reactor
         self.gate = gate

@@ -7,35 +7,66 @@ not do: those whose disks were lost are blank too, and the one that they do not 
 
 A member whose directory is a seed (a state from a backup, an import or a standalone server) counts as blank, so it can
 no more split a living cell than an empty one. But the member with the highest seed founds the cell, not the lowest.
+Zxids say which seed is newer only within one history: between seeds of different ones, the operator has to choose.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
+from hashlib import sha256
 from struct import Struct
+from types import MappingProxyType
 from typing import NamedTuple
 
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
+from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
+
+HISTORY_BYTES = 16
+NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
+
+
+class SeedMark(NamedTuple):
+    """Where a seed ends. Seeds with the same `history` are states of one cluster, with no restore between them."""
+
+    history: bytes
+    zxid: int
+
+    def is_within(self, other: SeedMark) -> bool:
+        """Whether the other seed has all that this one has."""
+        return self.history == other.history and self.zxid <= other.zxid
 
 
 class Table(NamedTuple):
     """The members in the configuration of a blank member: `digest` differs when anything in it does.
 
     `voters` are member numbers; `addresses` are member number -> "host:port", all members, its own included.
-    `seed_zxid` is the last zxid in this member's seed, None if it has none.
+    `seed` is where this member's seed ends, if it has one. `was_standalone`: the seed is the directory that a
+    standalone server ran on. `was_member`: the directory has been in a cell before. `migrates`: the member has
+    `[migrate]`. The first leader decides whether the cell follows ZooKeeper, so all founders must agree on that.
     """
 
     digest: bytes
     voters: frozenset[int]
     addresses: Mapping[int, str]
-    seed_zxid: int | None = None
+    seed: SeedMark | None = None
+    was_standalone: bool = False
+    was_member: bool = False
+    migrates: bool = False
 
     @property
     def answer(self) -> Blank | Seeded:
         """What this member tells the others while it is in no cell."""
-        return Blank(self.digest) if self.seed_zxid is None else Seeded(self.digest, self.seed_zxid)
+        digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
+        if self.seed is None:
+            return Blank(digest)
+        return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone)
+
+    @property
+    def question(self) -> bytes:
+        """What this member asks the others with; see `seed_in`."""
+        return self.digest if self.seed is None else self.digest + _MARK.pack(*self.seed)
 
 
 class Blank(NamedTuple):
@@ -45,17 +76,23 @@ class Blank(NamedTuple):
 
 
 class Seeded(NamedTuple):
-    """An answer: I am in no cell either, but I have a seed that ends with this zxid. Needs feature level 2."""
+    """An answer: I am in no cell either, but I have a seed that ends with this zxid. Needs feature level 2.
+
+    `history` and `was_standalone` (see `Table`) need level 4.
+    """
 
     digest: bytes
     zxid: int
+    history: bytes = b""
+    was_standalone: bool = False
 
 
 class Welcome(NamedTuple):
     """An answer: you belong to this cell under this raft id. `roster` is the one the cell was founded with, encoded.
 
     `founding`: the member was in the cell from its beginning, and begins with the snapshot of index 0; otherwise with
-    the empty configuration. `members` is raft id -> (member number, "host:port") as of now.
+    the empty configuration. `members` is raft id -> (member number, "host:port") as of now. `bindings` is raft id ->
+    incarnation, and has the asker's; it is empty below feature level 4.
     """
 
     cell: bytes
@@ -63,6 +100,7 @@ class Welcome(NamedTuple):
     founding: bool
     roster: bytes
     members: Mapping[int, tuple[int, str]]
+    bindings: Mapping[int, bytes] = NO_INCARNATIONS
 
 
 class Denied(NamedTuple):
@@ -83,6 +121,8 @@ DIGEST_BYTES_LIMIT = 64
 _WELCOME = Struct(">16sQ?I")
 _DENIED = Struct(">Q")
 _SEEDED = Struct(">q")
+_MARK = Struct(f">{HISTORY_BYTES}sq")
+_DIGEST_BYTES = 32
 _MEMBER = Struct(">QI")
 
 
@@ -91,12 +131,24 @@ class _Kind(IntEnum):
     WELCOME = 2
     DENIED = 3
     SEEDED = 4
+    SEEDED_WITH_HISTORY = 5
+    WELCOME_WITH_BINDINGS = 6
+    SEEDED_BY_STANDALONE = 7
+
+
+def seed_in(question: bytes) -> SeedMark | None:
+    """The seed of the member that asks, if it has one and is new enough to say so."""
+    mark = question[_DIGEST_BYTES:]
+    return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
 
 
 def encode_answer(answer: Answer) -> bytes:
     """The payload of an answer."""
     if isinstance(answer, Blank):
         return bytes([_Kind.BLANK]) + answer.digest
+    if isinstance(answer, Seeded) and answer.history:
+        seeded = _Kind.SEEDED_BY_STANDALONE if answer.was_standalone else _Kind.SEEDED_WITH_HISTORY
+        return bytes([seeded]) + _MARK.pack(answer.history, answer.zxid) + answer.digest
     if isinstance(answer, Seeded):
         return bytes([_Kind.SEEDED]) + _SEEDED.pack(answer.zxid) + answer.digest
     if isinstance(answer, Denied):
@@ -106,7 +158,10 @@ def encode_answer(answer: Answer) -> bytes:
         _MEMBER.pack(raft_id, number) + encode_buffer(address.encode())
         for raft_id, (number, address) in sorted(answer.members.items())
     ]
-    return b"".join((bytes([_Kind.WELCOME]), head, *members, answer.roster))
+    kind = bytes([_Kind.WELCOME])
+    if answer.bindings:
+        kind = bytes([_Kind.WELCOME_WITH_BINDINGS]) + encode_bindings(answer.bindings.items())
+    return b"".join((kind, head, *members, answer.roster))
 
 
 def decode_answer(payload: bytes) -> Answer:
@@ -118,11 +173,17 @@ def decode_answer(payload: bytes) -> Answer:
         if kind == bytes([_Kind.SEEDED]):
             (zxid,) = reader.unpack(_SEEDED)
             return Seeded(payload[reader.position :], zxid)
+        if kind in (bytes([_Kind.SEEDED_WITH_HISTORY]), bytes([_Kind.SEEDED_BY_STANDALONE])):
+            history, zxid = reader.unpack(_MARK)
+            return Seeded(payload[reader.position :], zxid, history, kind[0] == _Kind.SEEDED_BY_STANDALONE)
         if kind == bytes([_Kind.DENIED]):
             (raft_id,) = reader.unpack(_DENIED)
             return Denied(raft_id, payload[reader.position :].decode())
         if kind == bytes([_Kind.WELCOME]):
             return _decode_welcome(reader)
+        if kind == bytes([_Kind.WELCOME_WITH_BINDINGS]):
+            bindings = dict(read_bindings(reader))
+            return _decode_welcome(reader)._replace(bindings=bindings)
     except UnicodeDecodeError as error:
         raise JuteError("an answer that is not text") from error
     raise JuteError(f"no answer begins with {kind.hex() or 'nothing'}")
@@ -143,7 +204,12 @@ def _decode_welcome(reader: Reader) -> Welcome:
 
 
 class Found(NamedTuple):
-    """Found a new cell: draw its id, make it durable, then `Peers.adopt` it. Raft ids are the member numbers."""
+    """Found a new cell: draw its id, make it durable, then `Peers.adopt` it. Raft ids are the member numbers.
+
+    `incarnations` is member number -> incarnation, of this member and of those that answered.
+    """
+
+    incarnations: Mapping[int, bytes] = NO_INCARNATIONS
 
 
 class Join(NamedTuple):
@@ -166,46 +232,80 @@ _CLUSTER_EXISTS = (
 )
 
 
-def decide(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Decision:
-    """What the answers of one round, by member number, mean for a blank member."""
+def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers: Iterable[int] = ()) -> Decision:
+    """What the answers of one round, by member number, mean for a blank member that `callers` have dialled."""
     welcomes = [answer for answer in answers.values() if isinstance(answer, Welcome)]
     if len({welcome.cell for welcome in welcomes}) > 1:
         return Wait(f"the members belong to different clusters: {_cells(answers)}")
     # A member that was removed and added again is known by its latest id to those that are up to date. Under an id of
     # the founding it is known to all but those who have seen it removed, and one who has not may be far behind them.
     welcome = max(welcomes, key=lambda welcome: welcome.raft_id, default=None)
+    if welcome and welcome.bindings:
+        return Join(welcome)  # the id is bound to this directory; who denies it has not applied that yet
     for number, answer in sorted(answers.items()):
         if not isinstance(answer, Denied):
             continue
         if welcome is None or welcome.founding or answer.raft_id >= welcome.raft_id:
-            hint = "" if table.seed_zxid is None else _CLUSTER_EXISTS
+            hint = "" if table.seed is None or table.was_member else _CLUSTER_EXISTS
             return Wait(f"member {number} says: {answer.reason}{hint}")
-    return Join(welcome) if welcome else _found(own_number, table, answers)
+    if welcome:
+        return Join(welcome)
+    if unlisted := set(callers) - table.addresses.keys():
+        return Wait(
+            f"a running cluster has this member's number and address, and this member's configuration does not list "
+            f"{_members(unlisted)} of it: add its members to cluster.members, or stop them; then restart this member"
+        )
+    return _found(own_number, table, answers)
 
 
 def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Decision:
-    others = [
-        number
-        for number, answer in answers.items()
-        if not isinstance(answer, Blank | Seeded) or answer.digest != table.digest
-    ]
-    if others:
-        return Wait(f"cell.members in the configuration of {_members(others)} differs from this member's")
-    founder = _founder(table.voters, {**answers, own_number: table.answer})
+    digests = {number: each.digest if isinstance(each, Blank | Seeded) else None for number, each in answers.items()}
+    opposite = table._replace(migrates=not table.migrates).answer.digest
+    if others := [number for number, digest in digests.items() if digest == opposite]:
+        if table.migrates:
+            return Wait(
+                f"[migrate] is in the configuration of member {own_number}, and {_members(others)} either lacks it, "
+                "which would start an empty cluster beside ZooKeeper, or has a version before 0.4, which does not "
+                "tell: give all members [migrate] and this version, and restart those that lacked either"
+            )
+        return Wait(
+            f"[migrate] is in the configuration of {_members(others)} and not in that of member {own_number}, which "
+            "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
+        )
+    if others := [number for number, digest in digests.items() if digest != table.answer.digest]:
+        return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's")
+    everybody = {**answers, own_number: table.answer}
+    seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
+    if _have_diverged(seeds.values()):
+        return Wait(
+            f"the data of {_members(seeds)} is from different clusters, or from copies that ran separately, so the "
+            "newest is not known: empty the data directories whose data is not to be used"
+        )
+    founder = _founder(table.voters, seeds)
     if founder not in table.voters:
         return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
+    if table.was_member:
+        return Wait(
+            "this data directory is of a removed member, and may only rejoin its cluster; to start a new one, empty "
+            "it, or use it as the backup for `znoded restore`"
+        )
     missing = table.voters - answers.keys() - {own_number}
     if missing:
         return Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
     return Found()
 
 
-def _founder(voters: frozenset[int], answers: Mapping[int, Answer]) -> int:
+def _have_diverged(seeds: Collection[Seeded]) -> bool:
+    """A standalone server that ran on a plain copy of a directory has the history of the original, and other writes."""
+    histories = {seed.history for seed in seeds if seed.history}
+    return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1
+
+
+def _founder(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
     """The member with the highest seed; of equal ones, and without any, the lowest-numbered voter."""
-    seeds = {number: answer.zxid for number, answer in answers.items() if isinstance(answer, Seeded)}
-    return max(seeds, key=lambda number: (seeds[number], number in voters, -number), default=min(voters))
+    return max(seeds, key=lambda number: (seeds[number].zxid, number in voters, -number), default=min(voters))
 
 
 def _cells(answers: Mapping[int, Answer]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -15,9 +14,10 @@ from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
 from znoded.net.bulk_transfer import allow_bulk, fit_reads
 from znoded.net.push import push
-from znoded.net.socket_options import detect_dead_peer
+from znoded.net.reactor_types import Reactor
+from znoded.net.socket_options import detect_dead_peer, retransmit_quickly, tcp_socket_of
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
-from znoded.zab_raft.peers.outlet import Outlet, outlet_for
+from znoded.zab_raft.peers.outlet import Outlet
 
 HANDSHAKE_TIMEOUT_S = 5.0
 #: A connection whose bytes are not acknowledged for so long is given up: after a cut, TCP itself would try again only
@@ -43,13 +43,15 @@ class PeerConnection(TwistedProtocol):
     where = "?"
     host = "?"
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._splitter = FrameSplitter(HANDSHAKE_BYTES_LIMIT)
         self._outlet: Outlet
         self._timeout: DelayedCall | None = None
         self.closing = False
         self.on_payload: Callable[[bytes], None] = self._shake
+        #: Told the size of whatever arrives, also of a part of a frame.
+        self.on_bytes: Callable[[int], None] | None = None
 
     def connectionMade(self) -> None:
         assert self.transport is not None
@@ -57,11 +59,13 @@ class PeerConnection(TwistedProtocol):
         self.host = str(getattr(peer, "host", peer))
         self.where = f"{self.host}:{peer.port}" if hasattr(peer, "port") else self.host
         _tune(self.transport)
-        self._outlet = outlet_for(self.transport, HANDSHAKE_BYTES_LIMIT)
+        self._outlet = Outlet(self.transport, HANDSHAKE_BYTES_LIMIT)
         self._timeout = self._reactor.callLater(HANDSHAKE_TIMEOUT_S, self._timed_out)
 
     def dataReceived(self, data: bytes) -> None:
         fit_reads(self.transport, len(data))
+        if self.on_bytes:
+            self.on_bytes(len(data))
         try:
             for payload in self._splitter.feed(data):
                 self.on_payload(payload)
@@ -155,10 +159,9 @@ class PeerConnection(TwistedProtocol):
 
 
 def _tune(transport: Any) -> None:
-    """Small frames leave at once, and a connection that is dead is noticed."""
+    """Small frames leave at once, lost packets are soon sent again, and a connection that is dead is noticed."""
     if hasattr(transport, "setTcpNoDelay") and not isinstance(transport.getPeer(), UNIXAddress):
         transport.setTcpNoDelay(True)
-    tcp = getattr(transport, "transport", transport)  # that of TLS, or itself
-    handle = tcp.getHandle() if hasattr(tcp, "getHandle") else None
-    if isinstance(handle, socket.socket) and handle.family in (socket.AF_INET, socket.AF_INET6):
+    if handle := tcp_socket_of(transport):
+        retransmit_quickly(handle)
         detect_dead_peer(handle, UNACKNOWLEDGED_MS // 1000)

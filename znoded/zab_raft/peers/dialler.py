@@ -14,8 +14,9 @@ from twisted.internet.protocol import Factory
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from znoded.config.addresses import split_address
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.peers.connection import PeerConnection
-from znoded.zab_raft.peers.gate import ADDED_AGAIN, Gate
+from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint
 from znoded.zab_raft.peers.identity import Identity
@@ -28,7 +29,7 @@ CONNECT_TIMEOUT_S = 1.0
 Connect = Callable[[str, Factory], Deferred[Any]]
 
 
-def connector(reactor: Any, tls: IOpenSSLClientConnectionCreator | None) -> Connect:
+def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> Connect:
     """Connects over TCP, or over TLS."""
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
@@ -43,7 +44,7 @@ def connector(reactor: Any, tls: IOpenSSLClientConnectionCreator | None) -> Conn
     return connect
 
 
-def secured(tls: Any, is_client: bool, factory: Any, reactor: Any) -> Any:
+def secured(tls: Any, is_client: bool, factory: Any, reactor: Reactor) -> Any:
     """A factory of TLS connections around the protocols of `factory`."""
     wrapped = TLSMemoryBIOFactory(tls, is_client, factory, reactor)
     wrapped.noisy = False
@@ -54,7 +55,7 @@ def _within(connection: Any) -> Any:
     return connection.wrappedProtocol
 
 
-def endpoint_to(reactor: Any, host: str, port: int) -> Any:
+def endpoint_to(reactor: Reactor, host: str, port: int) -> Any:
     """An address in numbers needs no resolver, which takes a thread."""
     if isIPAddress(host):
         return TCP4ClientEndpoint(reactor, host, port, timeout=CONNECT_TIMEOUT_S)
@@ -70,10 +71,11 @@ class Dialled(PeerConnection):
 
     It fails with `Refused` if either side refused the other, which is logged then.
 
-    `on_ended(by_other)` says who closed it. `other` is the acceptor, once the connection is open.
+    `on_ended(by_other)` says who closed it, and `why_ended` why. `other` is the acceptor, once the connection is open.
     """
 
     other: Identity
+    why_ended = ""
 
     def __init__(self, dialler: Dialler, purpose: Purpose, raft_id: int, number: int, address: str) -> None:
         super().__init__(dialler.reactor)
@@ -106,6 +108,8 @@ class Dialled(PeerConnection):
             self.say(self._handshake.proof)
         else:
             self._handshake.judged(payload)
+            if self.other.blank and self._purpose is not Purpose.ENTER:  # it has entered a cell since its reply
+                raise Mistrusted(f"member {self._number} {NOT_IN_A_CELL_YET}")
             self.opened.callback(self)
 
     def refused(self, reason: str) -> None:
@@ -116,6 +120,7 @@ class Dialled(PeerConnection):
 
     def ended(self, by_other: bool, why: str) -> None:
         if self.opened.called:
+            self.why_ended = why
             self.on_ended(by_other)
         else:
             self.opened.errback(self._refusal or ConnectionLost(why))
@@ -125,7 +130,8 @@ class Dialled(PeerConnection):
         identity = self.other = self._handshake.replied(payload)
         why = gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
-        if self._purpose is not Purpose.ENTER:
+        # A blank member gets the proof before it refuses: so it learns that a cluster counts on it.
+        if self._purpose is not Purpose.ENTER and not identity.blank:
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)
             why = why or gate.why_not_versions(self._number, self.versions)
         if why:
@@ -137,7 +143,7 @@ class Dialler:
     """Makes connections to other members."""
 
     def __init__(
-        self, reactor: Any, gate: Gate, refusals: RefusalLog, connect: Connect, random_bytes: Callable[[int], bytes]
+        self, reactor: Reactor, gate: Gate, refusals: RefusalLog, connect: Connect, random_bytes: Callable[[int], bytes]
     ) -> None:
         self.reactor = reactor
         self.gate = gate

@@ -7,7 +7,7 @@ from typing import Any, Protocol, SupportsBytes
 
 from znoded.config.addresses import is_wildcard
 from znoded.zab_raft.peers.handshake import Hello, Purpose
-from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import ProxyDoor
@@ -16,6 +16,7 @@ from znoded.zab_raft.peers.proxies import ProxyDoor
 NOT_IN_A_CELL_YET = "is not in a cell yet"
 #: How the verdict ends that makes a removed member rejoin. The dialler acts on this text, so it must not change.
 ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
+CALLERS_LIMIT = 256
 
 
 class KnownIncarnations(Protocol):
@@ -31,22 +32,33 @@ class Gate:
 
     `members` is raft id -> (member number, "host:port"), `highest_id` the greatest raft id there ever was.
     `on_abandoned(reason)` is called when a member of this cell turns out to have gone on without it, and
-    `on_added_again()` when one reports that this member was removed and has a new raft id.
+    `on_added_again()` when one reports that this member was removed and has a new raft id. `callers` are the
+    numbers of the members of a cell that have dialled this one while it was blank.
     """
 
     def __init__(
-        self, identity: Identity, address: str, secret: SupportsBytes, incarnations: KnownIncarnations
+        self,
+        identity: Identity,
+        address: str,
+        secret: SupportsBytes,
+        incarnations: KnownIncarnations,
+        *,
+        pinning: Pinning | None = None,
+        proxy_door: ProxyDoor | None = None,
+        on_abandoned: Callable[[str], object] = lambda reason: None,
+        on_added_again: Callable[[], object] = lambda: None,
     ) -> None:
         self.identity = identity
         self.address = address
         self._secret = secret
         self.members: Mapping[int, tuple[int, str]] = {}
         self.highest_id = 0
+        self.callers: set[int] = set()
         self.levels = Levels()
-        self.pinning = Pinning({})
-        self.proxy_door: ProxyDoor | None = None
-        self.on_abandoned: Callable[[str], None] = lambda reason: None
-        self.on_added_again: Callable[[], None] = lambda: None
+        self.pinning = pinning or Pinning({})
+        self.proxy_door = proxy_door
+        self.on_abandoned = on_abandoned
+        self.on_added_again = on_added_again
         self._incarnations = incarnations
 
     @property
@@ -78,6 +90,8 @@ class Gate:
             return f"it expects member {hello.to_number}, but this is member {own.number}: check the peer addresses"
         if hello.purpose is Purpose.ENTER:
             return self.levels.why_too_old(other.number, hello.versions)  # the rest is in the answer that it gets
+        if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
+            self.callers.add(other.number)
         if self._was_added_again(hello):
             return f"{_name(other)} {ADDED_AGAIN}"
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
@@ -117,11 +131,7 @@ class Gate:
                 return ""
         except OSError as error:
             return f"member {self.identity.number} cannot record the identity of {_name(other)}: {error}"
-        return (
-            f"the data directory of member {other.number} (raft id {raft_id}) is not the one that this cluster "
-            "knows: it was lost or replaced; remove the member and add it again with reconfig, or run `znoded "
-            f"members replace {other.number}`"
-        )
+        return why_replaced(other.number, raft_id)
 
     def _why_not_member(self, other: Identity) -> str:
         own = self.identity
@@ -145,20 +155,31 @@ class Gate:
         return self.why_not_incarnation(other, other.raft_id)
 
     def _why_not_of_another_cell(self, other: Identity) -> str:
-        """A directory that was of this cell, and is of another one, was made to go on alone (`survivor`).
+        """Finds out whether this cell was given up for the other's. Only that side does: the one to end.
 
-        The new cell knows no incarnations of the old one, so that only one side finds out: the one to end.
+        The other's id tells. After a recovery by an older version, or two in a row, the survivor's incarnation does.
+        A removed member cannot give up the cell that it has left.
         """
         cells = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "
         )
         cells += self.identity.cell.hex()
-        if other.raft_id in self.members and self._incarnations.has(other.raft_id, other.incarnation):
+        was_removed = other.raft_id not in self.members and other.raft_id <= self.highest_id
+        is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
+        if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
                 f"{cells}, which was given up: `znoded recover` made member {other.number} a new cluster. Empty the "
                 "data directory of this member, and add it to the new cluster with reconfig"
             )
         return cells
+
+
+def why_replaced(number: int, raft_id: int) -> str:
+    """What a member is told whose raft id belongs to another data directory."""
+    return (
+        f"the data directory of member {number} (raft id {raft_id}) is not the one that this cluster knows: it was "
+        f"lost or replaced; remove the member and add it again with reconfig, or run `znoded members replace {number}`"
+    )
 
 
 def _is_at(announced: str, address: str) -> bool:

@@ -19,6 +19,8 @@ from enum import IntEnum
 from struct import Struct
 from typing import NamedTuple
 
+from znoded.feature_level import Level
+from znoded.input_files import secret_text
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
@@ -47,6 +49,8 @@ class Purpose(IntEnum):
     ENTER = 3
     #: A proxy follows the committed commands. It has no identity, and dials whoever is at an address.
     PROXY = 4
+    #: The second connection of a link, beside the one for `FRAMES`: see `lanes`.
+    CONTROL = 5
 
 
 class Refused(Exception):
@@ -97,6 +101,7 @@ class Dialling:
     def __init__(self, hello: Hello, secret: bytes) -> None:
         self.hello = hello.encode()
         self._secret = secret
+        self._own_versions = hello.versions
 
     def replied(self, payload: bytes) -> Identity:
         """Who the acceptor is, proven; `proof` and its `versions` are set. Raises JuteError, Mistrusted, or Refused."""
@@ -105,8 +110,9 @@ class Dialling:
         identity = _decode_identity(reader)
         self.versions = Versions.of_nonce(*reader.unpack(_NONCE))
         transcript = _transcript(self.hello, payload[: reader.position])
-        _check_proof(self._secret, b"acceptor", transcript, payload[reader.position :])
-        self.proof = _head(_PROOF_KIND) + _proof(self._secret, b"dialer", transcript)
+        secret = _common_form(self._secret, self._own_versions, self.versions)
+        _check_proof(secret, b"acceptor", transcript, payload[reader.position :])
+        self.proof = _head(_PROOF_KIND) + _proof(secret, b"dialer", transcript)
         return identity
 
     def judged(self, payload: bytes) -> None:
@@ -123,6 +129,7 @@ class Accepting:
         self._said = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
         self._secret = secret
         self._proxy_secret = proxy_secret
+        self._own_versions = Versions.of_nonce(nonce)
 
     def greeted(self, payload: bytes) -> Hello:
         """What the dialler claims; `reply` is set. Raises JuteError, Mistrusted, or Refused."""
@@ -130,6 +137,7 @@ class Accepting:
         hello = Hello.decode(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
             self._secret = self._proxy_secret
+        self._secret = _common_form(self._secret, self._own_versions, hello.versions)
         self._transcript = _transcript(payload, self._said)
         self.reply = self._said + _proof(self._secret, b"acceptor", self._transcript)
         return hello
@@ -185,6 +193,11 @@ def _transcript(hello: bytes, reply: bytes) -> bytes:
     return encode_buffer(hello) + encode_buffer(reply)
 
 
+def _common_form(secret: bytes, own: Versions, other: Versions) -> bytes:
+    """Releases before 0.4 take a byte order mark, UTF-16 and CRLF for part of the secret."""
+    return secret_text(secret) if min(own.supported, other.supported) >= Level.SAFETY else secret
+
+
 def _proof(secret: bytes, prover: bytes, transcript: bytes) -> bytes:
     return hmac.digest(secret, prover + b"\0" + transcript, "sha256") if secret else b""
 
@@ -193,5 +206,5 @@ def _check_proof(secret: bytes, prover: bytes, transcript: bytes, proof: bytes) 
     if hmac.compare_digest(_proof(secret, prover, transcript), proof):
         return
     if not secret or not proof:
-        raise Mistrusted("only one of the two members has a cell.secret_file")
-    raise Mistrusted("the members have different secrets in their cell.secret_file, or the proof was replayed")
+        raise Mistrusted("only one of the two members has a cluster.secret_file")
+    raise Mistrusted("the members have different secrets in their cluster.secret_file, or the proof was replayed")

@@ -11,6 +11,8 @@ from twisted.internet.interfaces import IResolutionReceiver
 from twisted.internet.protocol import Factory
 from zope.interface import implementer
 
+from znoded.net.reactor_types import Reactor
+
 
 @implementer(IResolutionReceiver)
 class _Addresses:
@@ -32,7 +34,7 @@ class _Addresses:
 class ResolvingEndpoint:
     """Resolves a name and tries its addresses in turn. `endpoint_at(ip_address)` makes the endpoint for each."""
 
-    def __init__(self, reactor: Any, host: str, endpoint_at: Callable[[str], Any]) -> None:
+    def __init__(self, reactor: Reactor, host: str, endpoint_at: Callable[[str], Any]) -> None:
         self._reactor = reactor
         self._host = host
         self._endpoint_at = endpoint_at

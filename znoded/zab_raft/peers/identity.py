@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 from dataclasses import dataclass
 
@@ -13,11 +14,27 @@ NO_RAFT_ID = 0
 #: id, the mark reaches every member before it joins, and needs no field that an older version would refuse.
 PINNED_MARK = b"\xd2\x70\x69\x6e\x01"
 
+_PREDECESSOR_BYTES = 5
+
 
 def new_cell_id(*, pinned: bool = True) -> bytes:
     """The id of a new cluster."""
     mark = PINNED_MARK if pinned else b""
     return os.urandom(CELL_ID_BYTES - len(mark)) + mark
+
+
+def successor_id(cell: bytes) -> bytes:
+    """The id of a new cluster that takes the place of this one. Its start tells so to the old members."""
+    return _predecessor_mark(cell) + new_cell_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
+
+
+def is_successor(cell: bytes, of: bytes) -> bool:
+    """Whether `cell` has taken the place of the cluster `of`."""
+    return cell.startswith(_predecessor_mark(of))
+
+
+def _predecessor_mark(cell: bytes) -> bytes:
+    return hashlib.sha256(cell).digest()[:_PREDECESSOR_BYTES]
 
 
 def is_pinned(cell: bytes) -> bool:

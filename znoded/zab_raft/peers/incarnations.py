@@ -1,8 +1,13 @@
-"""`DATA/peers`: the first incarnation that was seen of each raft id, so that a wiped member is found out."""
+"""`DATA/peers`: the incarnation of each raft id, so that a wiped member is found out.
+
+It is the one that the cluster has bound the id to. Until this member knows of a binding, it is the first that it saw.
+"""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
+from contextlib import suppress
 
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
@@ -26,6 +31,17 @@ class Incarnations:
                 self._known = _decode(file.read(), self._path)
         except FileNotFoundError:
             pass
+
+    @property
+    def known(self) -> Mapping[int, bytes]:
+        return self._known
+
+    def bind(self, bindings: Mapping[int, bytes]) -> None:
+        """Go by the cluster's bindings. They are durable in the log; the file keeps them through a repair."""
+        if not bindings.items() <= self._known.items():
+            self._known = {**self._known, **bindings}
+            with suppress(OSError):
+                self._files.replace(self._path, _encode(self._known))
 
     def admit(self, raft_id: int, incarnation: bytes) -> bool:
         """Whether this is the first incarnation that was seen of the id; if it is, that is durable. Raises OSError."""

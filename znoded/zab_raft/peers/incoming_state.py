@@ -14,6 +14,7 @@ from typing import Any
 import lmdb
 
 from znoded.jute.primitives import JuteError
+from znoded.volume import contents_of
 from znoded.zab_raft.peers.snapshot_wire import decode_chunk
 from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES, TABLES_LIMIT, CheckpointSource
 from znoded.zab_raft.storage.files import FILE_MODE, Files
@@ -101,14 +102,12 @@ class IncomingState:
         return ""
 
     def _open(self) -> None:
-        self._environment = lmdb.open(
-            self._path, map_size=FIRST_MAP_BYTES, max_dbs=TABLES_LIMIT, meminit=False, mode=FILE_MODE
-        )
+        self._environment = lmdb.open(self._path, map_size=FIRST_MAP_BYTES, max_dbs=TABLES_LIMIT, mode=FILE_MODE)
 
     def _discard(self) -> None:
         with suppress(AttributeError):  # it may not even have been opened
             self.close()
-        for name in os.listdir(self._path):
+        for name in contents_of(self._path):
             self._files.remove(os.path.join(self._path, name))
 
     def _begin_anew(self, stamp: bytes) -> None:

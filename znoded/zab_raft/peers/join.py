@@ -15,6 +15,7 @@ from znoded.zab_raft.peers.bootstrap import (
     ANSWER_BYTES_LIMIT,
     Answer,
     Decision,
+    Found,
     Table,
     Wait,
     decide,
@@ -29,6 +30,10 @@ from znoded.zab_raft.peers.identity import NO_RAFT_ID
 ROUND_S = 2.0
 #: Between rounds, and up to as much again.
 PAUSE_S = 0.2
+#: A sole voter needs no answer to found a cluster, so it waits this long for one that has grown around it to dial.
+LISTEN_S = 2.0
+#: Empty voters wait this long for a learner, which may have the data, before they found an empty cluster without it.
+LEARNERS_S = 30.0
 
 log = Logger()
 
@@ -43,15 +48,24 @@ class Entering:
         self._table = table
         self._random = random
         self._answers: dict[int, Answer] = {}
+        self._incarnations: dict[int, bytes] = {}
         self._asking: dict[int, Deferred[Any]] = {}
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
         self._why = ""
+        self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
 
     def start(self) -> None:
-        """Begin a round."""
+        """Begin the first round."""
+        if self._table.voters == {self._number}:
+            self._call = self._dialler.reactor.callLater(LISTEN_S, self._begin_round)
+        else:
+            self._begin_round()
+
+    def _begin_round(self) -> None:
         self._answers.clear()
+        self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
         self._call = self._dialler.reactor.callLater(ROUND_S, self._end_round)
         others = {number: where for number, where in self._table.addresses.items() if number != self._number}
         for number, address in others.items():
@@ -77,10 +91,11 @@ class Entering:
         self._connections.append(connection)
         connection.open(ANSWER_BYTES_LIMIT, ANSWER_BYTES_LIMIT, partial(self._answered, number, connection))
         connection.on_ended = partial(self._ended, number)
-        connection.send(frame(self._table.digest))
+        connection.send(frame(self._table.question))
 
     def _answered(self, number: int, connection: Dialled, payload: bytes) -> None:
         self._answers[number] = decode_answer(payload)
+        self._incarnations[number] = connection.other.incarnation
         connection.close()
         self._over(number)
 
@@ -109,15 +124,26 @@ class Entering:
         if self._asking.pop(number, None) is not None and not self._asking:
             self._end_round()
 
+    def _wait_for_learners(self) -> Wait | None:
+        missing = sorted(self._table.addresses.keys() - self._incarnations.keys())
+        now_s = self._dialler.reactor.seconds()
+        if self._learners_due_s is None:
+            self._learners_due_s = now_s + LEARNERS_S
+        if not missing or self._table.seed or now_s >= self._learners_due_s:
+            return None
+        return Wait(f"learner {missing[0]} did not answer and may have data; going on without it in {LEARNERS_S:g} s")
+
     def _end_round(self) -> None:
         for number in self._asking:
             self._tell(number, f"timed out after {ROUND_S:g} s")
         self.stop()
-        decision = decide(self._number, self._table, self._answers)
+        decision = decide(self._number, self._table, self._answers, self._dialler.gate.callers)
+        if isinstance(decision, Found):
+            decision = self._wait_for_learners() or Found(self._incarnations)
         if not isinstance(decision, Wait):
             self.decided.callback(decision)
             return
         if decision.why != self._why:
             self._why = decision.why
             log.info("waiting to bootstrap or join the cluster: {why}", why=decision.why)
-        self._call = self._dialler.reactor.callLater(PAUSE_S * (1 + self._random()), self.start)
+        self._call = self._dialler.reactor.callLater(PAUSE_S * (1 + self._random()), self._begin_round)

@@ -6,20 +6,15 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.peers.connection import DelayedCall
-from znoded.zab_raft.peers.dialler import Dialled, Dialler
-from znoded.zab_raft.peers.handshake import Purpose, Refused
+from znoded.zab_raft.peers.handshake import Refused
+from znoded.zab_raft.peers.lanes import LaneDialler, Lanes
 
-log = Logger()
-
-QUEUE_BYTES_LIMIT = 32 << 20
 FIRST_PAUSE_S = 0.05
 LONGEST_PAUSE_S = 1.0
-#: Nothing flows back on a connection for frames.
-ANSWER_BYTES_LIMIT = 1024
 
 
 class LinkEvents(Protocol):
@@ -48,7 +43,7 @@ class Backoff:
 
 
 class Link:
-    """Frames to one member, in order. Addresses are "host:port".
+    """Frames to one member, in order within each of its `Lanes`. Addresses are "host:port".
 
     `address` is the one in the membership. A member may have moved before the membership says so; therefore the link
     also tries `configured`, the one in this member's file, and the one that the member announces. The handshake proves
@@ -57,12 +52,13 @@ class Link:
 
     def __init__(
         self,
-        dialler: Dialler,
+        dialler: LaneDialler,
         raft_id: int,
         number: int,
         address: str,
         events: LinkEvents,
         random: Callable[[], float],
+        log: RateLimitedLog,
         configured: str = "",
     ) -> None:
         self.number = number
@@ -73,8 +69,9 @@ class Link:
         self._dialler = dialler
         self._raft_id = raft_id
         self._events = events
+        self._log = log
         self._backoff = Backoff(random)
-        self._connection: Dialled | None = None
+        self._connection: Lanes | None = None
         self._dialling: Deferred[Any] | None = None
         self._pause: DelayedCall | None = None
         self._opened_s = 0.0
@@ -90,11 +87,20 @@ class Link:
         """The feature level that the member supports; 0 without a connection."""
         return self._connection.versions.supported if self._connection is not None and self.connected else 0
 
+    @property
+    def fault(self) -> str:
+        """What is wrong with an open connection; empty if nothing is known to be."""
+        return self._connection.fault if self._connection is not None else ""
+
+    @property
+    def has_severe_loss(self) -> bool:
+        return self._connection is not None and self._connection.has_severe_loss
+
     def start(self) -> None:
         """Dial, and go on until `stop`."""
         self._pause = None
         self.dialled, self._next_address = self._next_address or self.dialled, ""
-        self._dialling = self._dialler.dial(Purpose.FRAMES, self._raft_id, self.number, self.dialled)
+        self._dialling = self._dialler.dial(self.dialled)
         self._dialling.addCallbacks(self._opened, self._failed)
 
     def hurry(self, announced: str = "") -> None:
@@ -133,15 +139,14 @@ class Link:
             self._connection.close()
             self._connection = None
 
-    def _opened(self, connection: Dialled) -> None:
+    def _opened(self, connection: Lanes) -> None:
         self._dialling = None
-        connection.open(QUEUE_BYTES_LIMIT, ANSWER_BYTES_LIMIT, _no_answer)
         connection.on_ended = self._lost
         self._connection = connection
         self._opened_s = self._dialler.reactor.seconds()
         self._reported_unreachable.clear()
         self._next_address = ""
-        log.info("connected to member {number} at {address}", number=self.number, address=self.dialled)
+        self._log.info("connected to member {number} at {address}", number=self.number, address=self.dialled)
         self._events.link_opened(self._raft_id)
 
     def _failed(self, failure: Failure) -> None:
@@ -150,21 +155,28 @@ class Link:
             return
         if self.dialled not in self._reported_unreachable and not failure.check(Refused):
             self._reported_unreachable.add(self.dialled)
-            log.info(
+            self._log.info(
                 "no connection to member {number} at {address}: {why}; retrying",
                 number=self.number,
                 address=self.dialled,
                 why=failure.getErrorMessage(),
             )
-        if self._next_address in ("", self.dialled):
-            known = [each for each in dict.fromkeys((self.address, self._configured, self._announced)) if each]
+        known = [each for each in dict.fromkeys((self.address, self._configured, self._announced)) if each]
+        if known and self._next_address in ("", self.dialled):
             self._next_address = known[(known.index(self.dialled) + 1) % len(known) if self.dialled in known else 0]
         self._try_again()
 
-    def _lost(self, by_other: bool) -> None:
-        self._connection = None
+    def _lost(self, by_other: bool, why: str) -> None:
+        fault, self._connection = self.fault, None
         if self._stopped:
             return
+        self._log.warn(
+            "lost the connection to member {number} at {address}: {why}; reconnecting",
+            event="peer_lost",
+            number=self.number,
+            address=self.dialled,
+            why=fault or (why.rstrip(".") if by_other else "this member closed it"),
+        )
         if self._dialler.reactor.seconds() - self._opened_s >= LONGEST_PAUSE_S:
             self._backoff.reset()
         self._try_again()
@@ -172,7 +184,3 @@ class Link:
 
     def _try_again(self) -> None:
         self._pause = self._dialler.reactor.callLater(self._backoff.next_s(), self.start)
-
-
-def _no_answer(payload: bytes) -> None:
-    """A later version may say something here; this one has no use for it."""

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, NamedTuple, Protocol, SupportsBytes, cast
+from typing import Any, NamedTuple, Protocol, SupportsBytes
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IOpenSSLServerConnectionCreator,
 )
+from twisted.logger import Logger
 from twisted.python.threadpool import ThreadPool
 
 from znoded.config.addresses import is_ip_address, is_wildcard
@@ -19,6 +20,8 @@ from znoded.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.listen import Listener, listen
+from znoded.net.rate_limited_log import RateLimitedLog
+from znoded.net.reactor_types import Reactor
 from znoded.net.tls_transport import TlsFactory
 from znoded.zab_raft.core.messages import InstallSnapshot, Message
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
@@ -30,10 +33,13 @@ from znoded.zab_raft.peers.bootstrap import (
     Decision,
     Denied,
     Found,
+    Join,
     Seeded,
+    SeedMark,
     Table,
     Welcome,
     encode_answer,
+    seed_in,
 )
 from znoded.zab_raft.peers.dialler import Connect, Dialler, connector
 from znoded.zab_raft.peers.gate import Gate
@@ -41,6 +47,7 @@ from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.join import Entering
+from znoded.zab_raft.peers.lanes import LaneDialler, Receipts, has_two_lanes
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.own_line import QUESTION, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
@@ -58,7 +65,11 @@ from znoded.zab_raft.peers.wire import (
     encode_frame,
 )
 
+log = Logger()
+
 ANSWERS_BYTES_LIMIT = 1024
+#: About the link to one member.
+LOG_LINES_PER_MINUTE = 10
 #: Members that dialled here and are not known yet, to which there is a link.
 NEWCOMERS_LIMIT = 16
 SENDING_THREADS = 2
@@ -95,8 +106,8 @@ class PeerHandler(Protocol):
     def unreachable(self, raft_id: int) -> None:
         """The connection to the member is lost, and what was sent last may be."""
 
-    def welcome(self, number: int) -> Welcome | None:
-        """What a blank member of this number is to be told; None if the number is not in the roster.
+    def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
+        """What a blank member with this seed is to be told; None if its number is not in the roster.
 
         Only asked of a member that is in a cell.
         """
@@ -125,7 +136,7 @@ class Peers:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         listen: str,
         address: str,
         identity: Identity,
@@ -135,6 +146,7 @@ class Peers:
         random: Callable[[], float],
         *,
         tls: Tls | None = None,
+        election_s: float = 1.0,
         snapshot_bytes_per_second: int = 0,
         random_bytes: Callable[[int], bytes] = os.urandom,
         connect: Connect | None = None,
@@ -155,19 +167,28 @@ class Peers:
         self._handler = handler
         self._random = random
         self._tls = tls
+        self._election_s = election_s
         self._configured = configured or {}
         self._own_line: Deferred[str] | None = None
         self._snapshot_bytes_per_second = snapshot_bytes_per_second
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
-        self._gate = Gate(identity, address, secret, Incarnations(directory))
-        self._gate.proxy_door = proxy_door
-        self._gate.on_abandoned = lambda reason: self._reactor.callLater(0, self._abandoned, reason)
-        self._gate.on_added_again = lambda: self._reactor.callLater(0, self._added_again)
+        self.incarnations = Incarnations(directory)
+        pinning = None
         if tls is not None:
             addresses = {number: listing.address for number, listing in self._configured.items()}
-            self._gate.pinning = Pinning(addresses, tls.verify_hosts, tls.verify_incoming_hosts)
-            self._gate.pinning.warn_if_off(identity)
+            pinning = Pinning(addresses, tls.verify_hosts, tls.verify_incoming_hosts)
+            pinning.warn_if_off(identity)
+        self._gate = Gate(
+            identity,
+            address,
+            secret,
+            self.incarnations,
+            pinning=pinning,
+            proxy_door=proxy_door,
+            on_abandoned=lambda reason: reactor.callLater(0, self._abandoned, reason),
+            on_added_again=lambda: reactor.callLater(0, self._added_again),
+        )
         self.levels = self._gate.levels
         self.levels.on_raised = self._level_raised
         connect = connect or connector(reactor, tls.client if tls else None)
@@ -177,6 +198,7 @@ class Peers:
         self._links: dict[int, Link] = {}
         self._connections: set[Incoming] = set()
         self._incoming: dict[int, Incoming] = {}
+        self._incoming_control: dict[int, Incoming] = {}
         self._absent: set[int] = set()
         self._entering: Entering | None = None
         self._answer_while_blank: Answer = Blank(b"")
@@ -269,8 +291,9 @@ class Peers:
     def send(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> bool:
         """Send a frame; false if it was not: there is no connection or no room, or the peer is too old for it.
 
-        A FORWARD or CHANGE that finds no room closes the connection, so that none can overtake it: `opened` comes
-        again. Raises ValueError if the frame would be too long.
+        Control frames keep their order, and so do the others (see `lanes`). A FORWARD or CHANGE that finds no room
+        closes the connection, so that none can overtake it: `opened` comes again. Raises ValueError if the frame
+        would be too long.
         """
         link = self._links.get(raft_id)
         if link is None or not link.connected:
@@ -291,6 +314,18 @@ class Peers:
         """Whether frames can be sent to the member now."""
         link = self._links.get(raft_id)
         return link is not None and link.connected
+
+    def fault(self, raft_id: int) -> str:
+        """What is wrong with the network to a member that is `connected`; empty if nothing is known to be."""
+        if not self.connected(raft_id):
+            return ""
+        if raft_id not in self._incoming:
+            return "one-way link, it does not connect to this member's peer port"
+        return self._links[raft_id].fault
+
+    def lossy(self) -> set[int]:
+        """The members to which so many packets are lost that TCP cannot keep up."""
+        return {raft_id for raft_id, link in self._links.items() if link.has_severe_loss}
 
     def level_of(self, raft_id: int) -> int:
         """The feature level that the member supports; 0 while there is no connection to it."""
@@ -343,6 +378,8 @@ class Peers:
         self._connections.add(connection)
         if hello.purpose is Purpose.FRAMES:
             self._accept_frames(connection, hello)
+        elif hello.purpose is Purpose.CONTROL:
+            self._accept_control(connection, hello.identity.raft_id)
         elif hello.purpose is Purpose.SNAPSHOT:
             self._accept_snapshot(connection)
         else:
@@ -360,6 +397,7 @@ class Peers:
         if self._incoming.get(raft_id) is not connection:
             return
         del self._incoming[raft_id]
+        self._close_control(raft_id)
         if raft_id not in self._gate.members:
             self._drop_link(raft_id)
         if by_other:
@@ -401,6 +439,8 @@ class Peers:
         """A new cell starts at the highest level that all of its founders support."""
         if isinstance(decision, Found):
             self.levels.require(min([self.levels.supported, *self.levels.reported.values()]))
+        elif isinstance(decision, Join) and decision.welcome.bindings:
+            self.levels.require(Level.SAFETY)
         return decision
 
     def _level_raised(self) -> None:
@@ -424,12 +464,28 @@ class Peers:
         self._incoming[raft_id] = connection
         if earlier is not None:
             earlier.close()
+        self._close_control(raft_id)
+        if has_two_lanes(self.levels.supported, hello.versions):
+            connection.on_bytes = Receipts(self._reactor, connection).arrived
         self._absent.discard(raft_id)
         connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         if raft_id not in self._gate.members:
             self._add_newcomer(raft_id, hello.identity.number, _announced(connection))
         if link := self._links.get(raft_id):
             link.hurry(_announced(connection))
+
+    def _accept_control(self, connection: Incoming, raft_id: int) -> None:
+        self._close_control(raft_id)
+        connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
+        if raft_id in self._incoming:
+            self._incoming_control[raft_id] = connection
+        else:
+            connection.close()
+
+    def _close_control(self, raft_id: int) -> None:
+        """It ends with the entries connection: a late heartbeat must not bring back a leader that is known dead."""
+        if connection := self._incoming_control.pop(raft_id, None):
+            connection.close()
 
     def _accept_snapshot(self, connection: Incoming) -> None:
         for earlier in list(self._receivers.values()):
@@ -444,9 +500,11 @@ class Peers:
         )
 
     def _received(self, raft_id: int, payload: bytes) -> None:
+        if not payload:  # a filler on an idle connection
+            return
         kind, record = decode_frame(payload)
         if kind is FrameKind.RAFT:
-            message = cast(Message, record)
+            message: Message = record  # type: ignore[assignment]
             if (message.sender, message.to) != (raft_id, self._gate.identity.raft_id):
                 raise JuteError(f"a message from {message.sender} to {message.to} came from {raft_id}")
             if isinstance(message, InstallSnapshot):
@@ -456,15 +514,16 @@ class Peers:
             hello = connection.hello
             if why := self.levels.adopt(hello.identity.number, hello.versions._replace(required=record.level)):
                 connection.refuse(why)
+                self._close_control(raft_id)
             return
         self._handler.received(raft_id, kind, record)
 
-    def _answer(self, connection: Incoming, other: Identity, digest: bytes) -> None:
-        if digest == QUESTION:
+    def _answer(self, connection: Incoming, other: Identity, question: bytes) -> None:
+        if question == QUESTION:
             listing = self._configured.get(other.number)
             connection.send(frame(listing.line.encode() if listing else b""))
             return
-        answer = self._answer_to(connection, other)
+        answer = self._answer_to(connection, other, seed_in(question))
         if isinstance(answer, Seeded) and connection.hello.versions.supported < self.levels.supported:
             answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
         if isinstance(answer, Denied):
@@ -475,14 +534,15 @@ class Peers:
         gate = self._gate
         return gate.pinning.why_not(gate.identity, connection.hello.identity, connection.transport, incoming=True)
 
-    def _answer_to(self, connection: Incoming, other: Identity) -> Answer:
+    def _answer_to(self, connection: Incoming, other: Identity, seed: SeedMark | None) -> Answer:
         if self._gate.identity.blank:
             return self._answer_while_blank
-        welcome = self._handler.welcome(other.number)
-        if welcome is None:
-            return Denied(NO_RAFT_ID, f"member {other.number} is not in the cluster; {HOW_TO_ADD}")
-        if why := self._why_not_pinned(connection):  # it may have been added since its handshake
+        is_listed = any(number == other.number for number, _ in self._gate.members.values())
+        if is_listed and (why := self._why_not_pinned(connection)):  # it may have been added since its handshake
             return Denied(NO_RAFT_ID, why)
+        welcome = self._handler.welcome(other, seed)
+        if not isinstance(welcome, Welcome):
+            return welcome or Denied(NO_RAFT_ID, f"member {other.number} is not in the cluster; {HOW_TO_ADD}")
         why = self._gate.why_not_incarnation(other, welcome.raft_id)
         return Denied(welcome.raft_id, why) if why else welcome
 
@@ -496,7 +556,9 @@ class Peers:
         if raft_id == self._gate.identity.raft_id or raft_id in self._links:
             return
         listing = self._configured.get(number)
-        link = Link(self._dialler, raft_id, number, address, self, self._random, listing.address if listing else "")
+        link_log = RateLimitedLog.about(log, self._reactor, f"the link to member {number}", LOG_LINES_PER_MINUTE)
+        dialler = LaneDialler(self._dialler, raft_id, number, self._election_s, link_log)
+        link = Link(dialler, raft_id, number, address, self, self._random, link_log, listing.address if listing else "")
         self._links[raft_id] = link
         link.start()
         if connection := self._incoming.get(raft_id):

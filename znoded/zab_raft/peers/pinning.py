@@ -15,7 +15,7 @@ from znoded.net.certificate_hosts import host_names, names_host
 from znoded.net.rate_limited_log import printable
 from znoded.zab_raft.peers.identity import Identity, is_pinned
 
-SETTING = "cell.tls.verify_hosts"
+SETTING = "cluster.tls.verify_hosts"
 SHOWN_NAMES_CHARACTERS = 100
 WARNINGS_LIMIT = 256
 MALFORMED = "no host, since it is malformed"
@@ -73,11 +73,15 @@ class Pinning:
         return ""
 
     def why_not_proxy(self, own: Identity, transport: Any, hosts: Collection[str]) -> str:
-        """Why a connection is not taken for a proxy: it sees all data, so not every certificate of the CA will do."""
+        """Why a connection is not taken for a proxy: it sees all data, so not every certificate of the CA will do.
+
+        `hosts` that the operator has listed count whether or not members are pinned.
+        """
         shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
-        if shown is None or self._verify is False or not self._incoming:
-            return ""
-        if self._verify is None and not (own.blank or is_pinned(own.cell)):
+        if shown is None:
+            return "the proxy showed no certificate, and proxy.hosts requires one" if hosts else ""
+        pins = (own.blank or is_pinned(own.cell)) if self._verify is None else self._verify
+        if not hosts and not (pins and self._incoming):
             return ""
         numbers = {*self._membership, *self._configured}
         names = _names_if_not_for(shown, [*hosts, *(host for number in numbers for host in self._hosts(number))])

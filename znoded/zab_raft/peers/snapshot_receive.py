@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol, cast
+from typing import Protocol, cast
 
 import lmdb
 from twisted.internet.threads import deferToThreadPool
@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from znoded.jute.primitives import JuteError
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.acceptor import Incoming
 from znoded.zab_raft.peers.incoming_state import IncomingState
@@ -45,7 +46,7 @@ class SnapshotReceiver:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         pool: ThreadPool,
         connection: Incoming,
         raft_id: int,

@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from znoded.jute.primitives import JuteError
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled
@@ -117,7 +118,7 @@ class SnapshotStream:
 
     def __init__(
         self,
-        reactor: Any,
+        reactor: Reactor,
         pool: ThreadPool,
         dial: Callable[[], Deferred[Dialled]],
         message: InstallSnapshot,

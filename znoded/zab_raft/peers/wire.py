@@ -6,8 +6,8 @@ and lengths are columns, each packed and unpacked as a whole, and their bytes co
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from enum import IntEnum
+from collections.abc import Callable, Sequence
+from enum import IntEnum, unique
 from functools import lru_cache, partial
 from io import BytesIO
 from struct import Struct
@@ -39,6 +39,7 @@ from znoded.zab_raft.storage.entry_columns import columns_and_data, columns_layo
 FRAME_BYTES_LIMIT = 16 << 20
 
 
+@unique
 class FrameKind(IntEnum):
     """What a frame carries, and so the type of its record."""
 
@@ -48,7 +49,7 @@ class FrameKind(IntEnum):
     FORWARD = 2
     #: A `Change`: one change of the membership for the leader to propose.
     CHANGE = 3
-    #: Bytes, for the leader's state machine.
+    #: Bytes, for the leader: the sessions that the sender heard.
     TELL = 4
     #: A `Required`: the feature level of everything that follows. The handler never sees it.
     LEVEL = 5
@@ -58,10 +59,14 @@ class FrameKind(IntEnum):
     DIGEST = 7
     #: Bytes, for the leader: the members in the sender's configuration file.
     CONFIGURED = 10
-    #: Bytes, for every member's state machine: what tenants used at the sender.
+    #: Bytes, for every member: what tenants used at the sender.
     USAGE = 15
-    #: Bytes, for every member's state machine: the proxies that follow the sender.
+    #: Bytes, for every member: the proxies that follow the sender.
     PROXIES = 16
+    #: Bytes, for the leader: a blank member asks for a raft id that is not bound yet.
+    APPLICANT = 24
+    #: A `Verdict` of the leader.
+    DIGEST_VERDICT = 25
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -72,7 +77,11 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.CONFIGURED: Level.ONE_ENGINE,
     FrameKind.USAGE: Level.ONE_ENGINE,
     FrameKind.PROXIES: Level.TENANT_MOVES,
+    FrameKind.APPLICANT: Level.SAFETY,
+    FrameKind.DIGEST_VERDICT: Level.SAFETY,
 }
+#: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
+TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED})
 
 
 class Forward(NamedTuple):
@@ -108,7 +117,15 @@ class Digest(NamedTuple):
     value: int
 
 
-FrameRecord = Message | Forward | Change | Required | DigestRequest | Digest | bytes
+class Verdict(NamedTuple):
+    """The leader of `term` has decided that `value` is the right digest as of log index `at`."""
+
+    term: int
+    at: int
+    value: int
+
+
+FrameRecord = Message | Forward | Change | Required | DigestRequest | Digest | Verdict | bytes
 
 _HEAD = Struct(">IB")
 _COUNT = Struct(">I")
@@ -130,7 +147,8 @@ def encode_frame(kind: FrameKind, record: Any) -> bytes:
 
     Raises ValueError if it would be too long.
     """
-    body = b"".join(_ENCODERS[kind](record))
+    encode = _MESSAGE_ENCODERS[type(record)] if kind is _RAFT else _ENCODERS[kind]
+    body = b"".join(encode(record))
     size_bytes = 1 + len(body)
     if size_bytes > FRAME_BYTES_LIMIT:
         raise ValueError(f"a frame of {size_bytes} bytes; {FRAME_BYTES_LIMIT} are allowed")
@@ -146,10 +164,6 @@ def decode_frame(payload: bytes) -> tuple[FrameKind, FrameRecord]:
     if kind is None:
         raise JuteError(f"no frame begins with {payload[:_CODE_BYTES].hex() or 'nothing'}")
     return kind, _OTHER_DECODERS[kind](payload)
-
-
-def _encode_message(message: Message) -> list[bytes]:
-    return _MESSAGE_ENCODERS[type(message)](message)
 
 
 def _encode_append(code: bytes, message: AppendRequest) -> list[bytes]:
@@ -241,11 +255,11 @@ def _decode_change(payload: bytes) -> Change:
     return Change(term, payload[reader.position :])
 
 
-def _encode_tell(payload: bytes) -> list[bytes]:
+def _encode_bytes(payload: bytes) -> list[bytes]:
     return [payload]
 
 
-def _decode_tell(payload: bytes) -> bytes:
+def _decode_bytes(payload: bytes) -> bytes:
     return payload[1:]
 
 
@@ -274,10 +288,10 @@ def _encode_fixed(layout: Struct, code: bytes, message: Any) -> list[bytes]:
     return [code + layout.pack(*message)]
 
 
-def _decode_fixed(layout: Struct, make: Callable[[Iterable[Any]], Any], payload: bytes) -> Any:
+def _decode_fixed(layout: Struct, message: type[Any], payload: bytes) -> Any:
     if len(payload) != _CODE_BYTES + layout.size:
         raise JuteError(f"a message of {len(payload)} bytes, {_CODE_BYTES + layout.size} belong there")
-    return make(layout.unpack_from(payload, _CODE_BYTES))
+    return tuple.__new__(message, layout.unpack_from(payload, _CODE_BYTES))
 
 
 def _decode_numbers(layout: Struct, make: Callable[..., Any], payload: bytes) -> Any:
@@ -315,32 +329,28 @@ _MESSAGE_DECODERS: dict[bytes, Callable[[bytes], Any]] = {
 for _class, (_, _layout) in _MESSAGES.items():
     if _layout:
         _MESSAGE_ENCODERS[_class] = partial(_encode_fixed, Struct(_layout), _code(_class))
-        _MESSAGE_DECODERS[bytes([_RAFT]) + _code(_class)] = partial(_decode_fixed, Struct(_layout), _class._make)
+        _MESSAGE_DECODERS[bytes([_RAFT]) + _code(_class)] = partial(_decode_fixed, Struct(_layout), _class)
 
 _ENCODERS: dict[FrameKind, Callable[[Any], list[bytes]]] = {
-    FrameKind.RAFT: _encode_message,
     FrameKind.FORWARD: _encode_forward,
     FrameKind.CHANGE: _encode_change,
-    FrameKind.TELL: _encode_tell,
-    FrameKind.CONFIGURED: _encode_tell,
-    FrameKind.USAGE: _encode_tell,
-    FrameKind.PROXIES: _encode_tell,
 }
 _OTHER_DECODERS: dict[FrameKind, Callable[[bytes], Any]] = {
     FrameKind.FORWARD: _decode_forward,
     FrameKind.CHANGE: _decode_change,
-    FrameKind.TELL: _decode_tell,
-    FrameKind.CONFIGURED: _decode_tell,
-    FrameKind.USAGE: _decode_tell,
-    FrameKind.PROXIES: _decode_tell,
 }
 #: Frames whose records hold only numbers.
 _NUMBER_FRAMES: dict[FrameKind, tuple[type[Any], str]] = {
     FrameKind.LEVEL: (Required, ">B"),
     FrameKind.DIGEST_REQUEST: (DigestRequest, ">Q"),
     FrameKind.DIGEST: (Digest, ">2Q"),
+    FrameKind.DIGEST_VERDICT: (Verdict, ">3Q"),
 }
 for _kind, (_class, _layout) in _NUMBER_FRAMES.items():
     _ENCODERS[_kind] = partial(_encode_fixed, Struct(_layout), b"")
     _OTHER_DECODERS[_kind] = partial(_decode_numbers, Struct(_layout), _class)
+# Every other kind carries plain bytes.
+for _kind in FrameKind:
+    if _kind is not _RAFT and _kind not in _ENCODERS:
+        _ENCODERS[_kind], _OTHER_DECODERS[_kind] = _encode_bytes, _decode_bytes
 _OTHER_KINDS = {bytes([kind]): kind for kind in _OTHER_DECODERS}

@@ -8,11 +8,15 @@ Everything here blocks.
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import json
+import shutil
+import tempfile
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import closing
-from typing import NamedTuple
+from contextlib import closing, suppress
+from typing import BinaryIO, NamedTuple
 
 import lmdb
 
@@ -27,6 +31,8 @@ from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES, CheckpointSour
 
 TITLE = b"znoded backup\n"
 FORMAT = b"format 1\n"
+SPOOL_PIECE_BYTES = 1 << 18
+MAX_HEADER_BYTES = 64 * 1024
 _END = bytes([Part.END])
 
 
@@ -49,24 +55,70 @@ class Header(NamedTuple):
 
 
 class ArchiveWriter:
-    """The archive of a verified checkpoint, piece by piece. Raises CheckpointFailed if the source ends meanwhile."""
+    """The archive of a verified checkpoint, piece by piece, for a reader of any speed. Any thread may use it.
+
+    It is read straight from the checkpoint until that asks to be released. Then the rest is spooled to a file without a
+    name, which goes with the process.
+    """
 
     def __init__(self, source: CheckpointSource, header: Header) -> None:
         """Reads the source once, for `size_bytes`."""
         self.header = header
         self._source = source
         self._head = TITLE + FORMAT + frame(json.dumps(header._asdict()).encode())
-        end_bytes = len(encode_part(Part.END, hashlib.sha256().digest()))
-        self.size_bytes = len(self._head) + sum(map(len, iter(ChunkReader(source).next, None))) + end_bytes
         self._pieces = self._write()
+        self._spool: BinaryIO | None = None
+        self._failure = ""
+        self._lock = threading.Lock()
+        self.size_bytes = self._read_bytes = 0
+        end_bytes = len(encode_part(Part.END, hashlib.sha256().digest()))
+        with self._lock:
+            source.on_release_request(self._release)
+            self.size_bytes = len(self._head) + sum(map(len, iter(ChunkReader(source).next, None))) + end_bytes
 
     def next(self) -> bytes:
-        """The next piece; empty after the last."""
-        return next(self._pieces, b"")
+        """The next piece; empty after the last. Raises CheckpointFailed."""
+        with self._lock:
+            if not self._failure:
+                try:
+                    piece = self._spool.read(SPOOL_PIECE_BYTES) if self._spool else next(self._pieces, b"")
+                except (CheckpointFailed, OSError, lmdb.Error) as error:
+                    self._failure = str(error)
+                else:
+                    self._read_bytes += len(piece)
+                    return piece
+            raise CheckpointFailed(self._failure)
 
     def close(self) -> None:
-        """Release the checkpoint."""
-        self._source.close()
+        """Release the checkpoint and the spool."""
+        self._source.close()  # first, since that ends any spooling
+        with self._lock:
+            self._failure = self._failure or "the backup was given up"
+            self._close_spool()
+
+    def _release(self, grown_bytes: int) -> None:
+        """Neither the spool nor the checkpoint's growth may take more than half of the free space: the log needs it."""
+        with self._lock:
+            try:
+                left_bytes = self.size_bytes - self._read_bytes
+                free_bytes = shutil.disk_usage(self._source.path).free
+                if 2 * left_bytes <= free_bytes:
+                    self._spool = tempfile.TemporaryFile(dir=self._source.path)  # noqa: SIM115
+                    self._spool.writelines(self._pieces)
+                    self._spool.seek(0)
+                elif grown_bytes > free_bytes:
+                    raise OSError(errno.ENOSPC, f"{left_bytes} bytes are left to send and {free_bytes} are free")
+                else:
+                    return
+            except (CheckpointFailed, OSError, lmdb.Error) as error:
+                self._failure = f"its reader is slow, and the rest cannot be kept in {self._source.path}: {error}"
+                self._close_spool()
+            self._source.close()
+
+    def _close_spool(self) -> None:
+        if self._spool:
+            with suppress(OSError):  # a full disk refuses what is still buffered
+                self._spool.close()
 
     def _write(self) -> Iterator[bytes]:
         digest = hashlib.sha256(self._head)
@@ -90,7 +142,7 @@ class ArchiveReader:
                 f"says {found.decode(errors='replace').strip()!r}, and this version reads {FORMAT.decode().strip()}: "
                 "it is damaged, or needs the version that wrote it"
             )
-        self.header = _decode_header(self._payload())
+        self.header = _decode_header(self._payload(MAX_HEADER_BYTES))
 
     def chunks(self) -> Iterator[bytes]:
         """The payloads of the chunks. The archive is known to be whole only when this has ended."""
@@ -118,9 +170,9 @@ class ArchiveReader:
         except lmdb.Error as error:
             raise CheckpointFailed(f"cannot write the checkpoint in {path}: {error}") from error
 
-    def _payload(self) -> bytes:
+    def _payload(self, max_bytes: int = CHUNK_BYTES_LIMIT) -> bytes:
         length = self._exactly(FRAME_LENGTH_BYTES)
-        if int.from_bytes(length) > CHUNK_BYTES_LIMIT:
+        if int.from_bytes(length) > max_bytes:
             raise ArchiveDamaged(f"is damaged: it has a frame of {int.from_bytes(length)} bytes")
         payload = self._exactly(int.from_bytes(length))
         self._digest.update(length)

@@ -19,14 +19,15 @@ from twisted.logger import Logger
 
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.core.conf_change import ConfChange
-from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
-from znoded.zab_raft.errors import CheckpointDamaged
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.standing import has_been_member
+from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
 from znoded.zab_raft.peers.identity import new_cell_id
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.start import read_log
-from znoded.zab_raft.replica.state import CellState
+from znoded.zab_raft.replica.start import founding_bindings, read_log
+from znoded.zab_raft.replica.state import CellState, Foundation
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.segment import sequence_of
@@ -47,7 +48,7 @@ class StoredState:
         self.machine = machine
         with store.reading() as read_table:
             cell = CellState.read(read_table) or CellState.joining({})
-            machine.found(cell.founding_roster)
+            machine.bootstrap(cell.founding_roster)
             if store.index:
                 machine.load(read_table)
         recovery = read_log(directory, store)
@@ -56,19 +57,20 @@ class StoredState:
         self.last_command = next(
             (entry.data for entry in reversed(recovery.entries) if entry.kind is EntryKind.COMMAND), b""
         )
+        self._foundation = cell.foundation
         #: The greatest raft id that the old cell gave out, as far as is known here.
         self.highest_id = cell.configuration.highest_id
         for first_index, commands in self._runs(recovery.entries):
             machine.apply_batch(first_index, commands)
 
-    def bootstrap(self, roster: Roster, configuration: Configuration, origin: Origin, index: int, term: int) -> None:
+    def bootstrap(self, roster: Membership, cell: CellState, origin: Origin, index: int, term: int) -> None:
         """Store the state as the beginning of a cell, atomically. Raises StorageError.
 
         `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
         """
         self._directory.require_level(CURRENT)  # an older version would ignore the zxid base
         self.machine.begin_cell(index, roster, origin)
-        changes = {**self.machine.take_changes(), **CellState(configuration, Roster(), {}).changes()}
+        changes = {**self.machine.take_changes(), **cell.changes()}
         self._store.write(changes, index, term)
 
     def _runs(self, entries: list[Entry]) -> Iterator[tuple[int, list[bytes]]]:
@@ -93,6 +95,9 @@ class Seed(StoredState):
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(directory, store, machine)
         self._origin = origin
+        self.mark = SeedMark(machine.history, machine.zxid)
+        if self._foundation and self._foundation.at == self.last_index:  # a crash cut the bootstrap short
+            self.mark = self._foundation.seed
         log.info(
             "{path} holds a seed ({origin}) that ends with zxid {zxid:#x}",
             path=directory.path,
@@ -100,10 +105,19 @@ class Seed(StoredState):
             zxid=machine.zxid,
         )
 
-    def found_cell(self, roster: Roster) -> None:
+    def listed_in(self, table: Table) -> Table:
+        """The table of a member that has this seed."""
+        return table._replace(seed=self.mark, was_standalone=self._origin is Origin.STANDALONE)
+
+    def bootstrap_cluster(self, roster: Membership, found: Found) -> None:
         """Make this member the first of a new cell with these members; without any, a standalone one."""
         directory, seed_zxid = self._directory, self.machine.zxid
-        self.bootstrap(roster, roster.configuration, self._origin, self.last_index + 1, self.hard_state.term + 1)
+        index, configuration = self.last_index + 1, roster.configuration
+        cell = CellState(
+            configuration, Membership(), {}, foundation=Foundation(self.mark, index, configuration.highest_id)
+        )
+        cell = cell.bound(founding_bindings(roster, found))
+        self.bootstrap(roster, cell, self._origin, index, self.hard_state.term + 1)
         directory.enter_cell(new_cell_id(), roster.raft_id(directory.meta.member) or 0)
         log.warn(
             "bootstrapped a new cluster from the seed ({origin}): zxid {before:#x} is followed by {after:#x}",
@@ -138,10 +152,15 @@ class Seed(StoredState):
 def seed_origin(directory: DataDirectory, store: Checkpoint, member: int, standalone: bool) -> Origin | None:
     """Where the state in the directory comes from, if it is a seed: then the directory becomes this member's.
 
-    A seed gets a new incarnation at every start. Otherwise a copy of it could pass for the member that it became, and
+    A copy of a seed gets a new incarnation. Otherwise it could pass for the member that the original became, and
     vote again without that member's log. Raises StorageError or OSError.
     """
     meta = directory.meta
+    if standalone and has_been_member(directory.path):
+        raise DirectoryError(
+            f"{directory.path} belongs to a removed member of a cluster; start it with that cluster's "
+            "[cluster.members] in its configuration, or use another data directory"
+        )
     if meta.seed is Origin.SET_ASIDE:
         _clear(directory, store)
         return None
@@ -164,6 +183,7 @@ def _clear(directory: DataDirectory, store: Checkpoint) -> None:
             files.remove(os.path.join(directory.log_path, name))
     files.sync_directory(directory.log_path)
     empty_path = os.path.join(directory.state_path, "empty")
+    shutil.rmtree(empty_path, ignore_errors=True)  # an earlier attempt may have left one that cannot be entered
     with closing(Checkpoint(empty_path, files)) as empty:
         empty.write({}, 0, 0)
     store.install(empty_path)

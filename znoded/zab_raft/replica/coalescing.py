@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from znoded.zab_raft.storage.log_thread import Reactor
+from znoded.net.reactor_types import Reactor
 
 #: The share of a crowd that is waited for; the last ones would hold up all others.
 EXPECTED_SHARE = 7 / 8
@@ -33,7 +33,7 @@ class DelayTimer:
             self._since_s = None
 
 
-class Crowd:
+class BatchWindow:
     """Says whether enough requests have come for the next batch."""
 
     def __init__(

@@ -1,14 +1,24 @@
-"""Members compare digests of their state at equal log indexes, and one that differs from the majority stops.
+"""Members compare digests of their state at equal log indexes. One that differs stops serving and is repaired.
 
-Every few seconds the leader names the last index of its log. That request travels ahead of the commit of anything
-later, so no member has applied past it. Each member computes its digest when it reaches the index and sends it to all
-others. No log entry is needed, and a round that is lost is made up for by the next one.
+Every few seconds the leader names the last index of its log. That request travels ahead of all later entries, so no
+member has applied past it. Each member computes its digest when it reaches the index and sends it to all others. A
+round that is lost is made up for by the next one.
+
+The digest of a majority of the voters is the right one. Without a majority, a member that differs from the leader stops
+serving at once but keeps voting, and gives up its state only on the leader's `Verdict`. These rules leave one state:
+
+- A verdict against a member counts only in the term of the leader that gave it, so two members never repair each other.
+- A leader stands by its verdict, even if late digests make a majority against it: others may have acted on it.
+- It sends one voter to repair at a time.
+- It verifies its checkpoint before it lets its own digest count, since a damaged one gives a wrong digest.
+  A sole voter is its own majority, and verifies once a proxy or an observer has differed.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import cast
 
 from twisted.internet.defer import Deferred
@@ -16,67 +26,140 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.feature_level import Level
-from znoded.zab_raft.core.messages import Entry
+from znoded.zab_raft.core.messages import NOBODY, Entry
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import StateDiverged
-from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, FrameRecord
-from znoded.zab_raft.replica.machine import CellMachine
+from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, FrameRecord, Verdict
+from znoded.zab_raft.replica.machine import DigestListener, StateMachine
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 
 _log = Logger()
 
 #: From one round to the next, in election timeouts.
 INTERVAL_ELECTIONS = 5
+#: So long after a mismatch a majority may still form. The verdict is sent one election timeout later, when the alarm
+#: is committed: the repair may take away the quorum.
+MAJORITY_TIMEOUT_ELECTIONS = 2
 #: Digests are kept for so many indexes, for a member that lags.
 ROUNDS_KEPT = 4
+
+
+@dataclass
+class _Round:
+    #: Raft id -> digest.
+    values: dict[int, int] = field(default_factory=dict)
+    verdict: Verdict | None = None
+    mismatch_ticks: int = 0
+    #: At the leader, without a majority: whether it has begun to verify its checkpoint, and found it sound.
+    is_verifying: bool = False
+    is_verified: bool = False
+    #: The members that an alarm was raised for.
+    reported: set[int] = field(default_factory=set)
+
+    @property
+    def has_mismatch(self) -> bool:
+        return len(set(self.values.values())) > 1
+
+    def majority(self, node: Node) -> int | None:
+        voters = node.configuration.voters
+        votes = Counter(self.values[voter] for voter in voters if voter in self.values)
+        return next((value for value, count in votes.items() if 2 * count > len(voters)), None)
+
+    def right_value(self, node: Node) -> int | None:
+        """None while it is not known."""
+        return self.verdict.value if self.verdict and self.verdict.term == node.term else self.majority(node)
 
 
 class Digests:
     """`value` is this member's latest digest and `index` its log index, both 0 before the first round.
 
-    `mismatches` counts the digests of other members that differed from this member's. `send` is set before first use.
+    `mismatches` counts the digests of other members that differed from this member's. `doubt` says why this member must
+    not serve, and is empty if it may; `expected` is the digest that it was held against.
     """
-
-    send: Callable[[int, FrameKind, FrameRecord], bool]
 
     def __init__(
         self,
-        machine: CellMachine,
+        machine: StateMachine,
+        listener: DigestListener,
         election_ticks: int,
+        send: Callable[[int, FrameKind, FrameRecord], bool],
         compute: Callable[[], Deferred[int | None] | None],
+        verify: Callable[[], Deferred[bool]],
+        keep_evidence: Callable[[], Deferred[str]],
         number_of: Callable[[int], int],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
-        """`compute()` gives the digest of the state at the time of the call, or None if it cannot now."""
+        """`compute()` gives the digest of the state at the time of the call, or None if it cannot now.
+
+        `verify()` is `Checkpointer.verify`. `keep_evidence()` copies the state and says where to.
+        """
         self.index = self.value = self.mismatches = 0
+        self.doubt = ""
+        self.expected = Digest(0, 0)
         self._machine = machine
-        self._interval_ticks = INTERVAL_ELECTIONS * election_ticks
+        self._listener = listener
+        self._election_ticks = election_ticks
+        self._send = send
         self._compute = compute
+        self._verify = verify
+        self._keep_evidence = keep_evidence
         self._number_of = number_of
         self._on_fatal = on_fatal
         self._ticks = 0
         self._due_index = 0
         self._is_computing = False
-        #: Log index -> raft id -> digest.
-        self._rounds: dict[int, dict[int, int]] = {}
+        self._rounds: dict[int, _Round] = {}
         self._logged: set[int] = set()
+        self._settled: Digest | None = None
+        self._evidence: str | None = None  # empty while it is copied
+        # At the leader: the term and index of its last request, and the voter that it has sent to repair.
+        self._asked = (0, 0)
+        self._in_repair = NOBODY
+        self._differences_verified = 0
 
-    def tick(self, node: Node) -> None:
-        """At the leader, once every heartbeat: begin a round when it is time."""
-        self._ticks += 1
-        if self._ticks % self._interval_ticks == 0 and self._machine.level >= Level.ONE_ENGINE and _others(node):
-            request = DigestRequest(node.last_index)
-            for raft_id in _others(node):
-                self.send(raft_id, FrameKind.DIGEST_REQUEST, request)
-            self.received(node, node.id, request)
+    def tick(self, node: Node, leads: bool) -> None:
+        """Once every heartbeat. Raises StateDiverged."""
+        latest = self._rounds.get(self.index)
+        if latest is not None and (self.doubt or latest.has_mismatch):
+            latest.mismatch_ticks += latest.has_mismatch
+            if leads and self._asked == (node.term, self.index):
+                self._decide(node, latest)
+            elif leads and self._asked[0] != node.term:
+                self._ask(node)
+            self._judge(node, self.index)
+        if leads:
+            self._ticks += 1
+            if self._ticks >= INTERVAL_ELECTIONS * self._election_ticks:
+                self._ask(node)
 
-    def received(self, node: Node, raft_id: int, record: Digest | DigestRequest) -> None:
+    # ---- computing
+
+    def _ask(self, node: Node) -> None:
+        self._ticks = 0
+        if self._machine.level < Level.ONE_ENGINE or not (_others(node) or self._listener.has_proxies or self.doubt):
+            return
+        if self._asked[0] != node.term:
+            self._in_repair = NOBODY
+        differences = self.mismatches + self._listener.diverged_proxies
+        if len(node.configuration.voters) == 1 and self._differences_verified != differences:
+            self._differences_verified = differences
+            self._verify().addErrback(self._failed)  # ahead of this round's digest, in the same thread
+        self._asked = (node.term, node.last_index)
+        request = DigestRequest(node.last_index)
+        for raft_id in _others(node):
+            self._send(raft_id, FrameKind.DIGEST_REQUEST, request)
+        self.received(node, node.id, request)
+
+    def received(self, node: Node, raft_id: int, record: Digest | DigestRequest | Verdict) -> None:
         """A frame of the comparison came from a member. Raises StateDiverged."""
         if isinstance(record, Digest):
             self._add(node, raft_id, record)
-        else:
+        elif isinstance(record, DigestRequest):
             self._due_index = record.at
             self.applied(node)
+        elif record.term == node.term:
+            self._round(record.at).verdict = record
+            self._judge(node, record.at)
 
     def split(self, entries: Sequence[Entry]) -> Iterable[Sequence[Entry]]:
         """Committed entries in one or two parts. Call `applied` after each."""
@@ -90,6 +173,7 @@ class Digests:
             self._due_index = 0
             if computing := self._compute():
                 self._is_computing = True
+                self._listener.digest_begun(index)
                 computing.addCallback(self._computed, node, index).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
@@ -99,47 +183,122 @@ class Digests:
         self._is_computing = False
         if value is not None:
             self.index, self.value = digest = Digest(index, value)
+            self._settled = None
             for raft_id in _others(node):
-                self.send(raft_id, FrameKind.DIGEST, digest)
+                self._send(raft_id, FrameKind.DIGEST, digest)
             self._add(node, node.id, digest)
 
-    def _add(self, node: Node, raft_id: int, digest: Digest) -> None:
-        values = self._rounds.setdefault(digest.at, {})
+    # ---- comparing
+
+    def _round(self, index: int) -> _Round:
+        found = self._rounds.setdefault(index, _Round())
         if len(self._rounds) > ROUNDS_KEPT:
-            del self._rounds[min(self._rounds)]
-        if values.get(raft_id) == digest.value:
-            return
+            del self._rounds[min(self._rounds.keys() - {self.index})]
+        return found
+
+    def _add(self, node: Node, raft_id: int, digest: Digest) -> None:
+        values = self._round(digest.at).values
+        is_new = values.get(raft_id) != digest.value
         values[raft_id] = digest.value
-        if node.id in values:
+        if is_new and node.id in values:
             for other in sorted(values.keys() - {node.id}) if raft_id == node.id else (raft_id,):
                 self._compare(digest.at, values[node.id], other, values[other])
-            self._judge(node, digest.at, values)
+        self._judge(node, digest.at)
 
     def _compare(self, index: int, own: int, raft_id: int, value: int) -> None:
         if value == own:
             self._logged.discard(raft_id)
+            if raft_id == self._in_repair:
+                self._in_repair = NOBODY
             return
         self.mismatches += 1
         if raft_id not in self._logged:
             self._logged.add(raft_id)
             _log.error(
                 "state digest mismatch at log index {index}: this member has {own:016x}, member {member} has "
-                "{value:016x}; a member that differs from the majority stops serving",
+                "{value:016x}; a member that differs from the majority, or without one from the leader, stops serving",
                 index=index,
                 own=own,
                 member=self._number_of(raft_id),
                 value=value,
             )
 
-    def _judge(self, node: Node, index: int, values: dict[int, int]) -> None:
-        voters = node.configuration.voters
-        for value, votes in Counter(values[voter] for voter in voters if voter in values).items():
-            if value != values[node.id] and 2 * votes > len(voters):
-                raise StateDiverged(
-                    f"the state of this member has diverged: its digest at log index {index} is "
-                    f"{values[node.id]:016x}, and {votes} of {len(voters)} voters have {value:016x}; "
-                    f"{REPAIRED_AT_NEXT_START}"
-                )
+    def _judge(self, node: Node, index: int) -> None:
+        """Act on what is known of a round."""
+        known = self._rounds.get(index)
+        if known is None or node.id not in known.values:
+            return
+        right = known.right_value(node)
+        presumed = known.values.get(node.leader) if right is None else right
+        if presumed is None:
+            return
+        if right is not None or known.mismatch_ticks >= MAJORITY_TIMEOUT_ELECTIONS * self._election_ticks:
+            self._report(node, index, known, presumed)
+        if index != self.index or (right is None and node.leader == node.id):
+            return
+        self.expected = Digest(index, presumed)
+        whose = "a majority of the voters has" if presumed == known.majority(node) else "the leader has"
+        finding = f"its digest at log index {index} is {self.value:016x}, and {whose} {presumed:016x}"
+        self.doubt = "" if self.value == presumed else f"the state of this member differs from the cluster's: {finding}"
+        if right is None:
+            return
+        if self._settled != self.expected:
+            self._settled = self.expected
+            self._listener.digest_settled(index, right)
+        if self.doubt and not (known.verdict and known.verdict.value == self.value):
+            self._give_up(finding)
+
+    def _report(self, node: Node, index: int, known: _Round, right: int) -> None:
+        for raft_id, value in sorted(known.values.items()):
+            if value != right and raft_id in node.configuration.members - known.reported:
+                known.reported.add(raft_id)
+                self._listener.member_diverged(self._number_of(raft_id), index)
+
+    def _give_up(self, finding: str) -> None:
+        """Keep the evidence; a later tick fails if the finding still stands, since the leader may change meanwhile."""
+        if self._evidence:
+            raise StateDiverged(
+                f"the state of this member has diverged: {finding}; {self._evidence}; {REPAIRED_AT_NEXT_START}"
+            )
+        if self._evidence is None:
+            self._evidence = ""
+            self._keep_evidence().addCallbacks(self._evidence_kept, self._failed)
+
+    def _evidence_kept(self, where: str) -> None:
+        self._evidence = where
+
+    # ---- the leader's verdict
+
+    def _decide(self, node: Node, latest: _Round) -> None:
+        """The next round waits until this one is decided. The verdict is repeated, since a frame can be lost."""
+        if not latest.has_mismatch:
+            return
+        overdue_ticks = latest.mismatch_ticks - (MAJORITY_TIMEOUT_ELECTIONS + 1) * self._election_ticks
+        right = latest.right_value(node)
+        if right is None and not latest.is_verifying:
+            latest.is_verifying = True
+            self._verify().addCallback(self._verified, node, latest).addErrback(self._failed)
+        if overdue_ticks < 0 or (right is None and not latest.is_verified):
+            self._ticks = min(self._ticks, (INTERVAL_ELECTIONS - 1) * self._election_ticks)
+        elif overdue_ticks % self._election_ticks == 0:
+            latest.verdict = Verdict(node.term, self.index, self.value if right is None else right)
+            self._announce(node, latest, latest.verdict)
+
+    def _verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
+        """If it was not, the digest is computed again in a new round."""
+        latest.is_verifying = latest.is_verified = is_sound
+        if not is_sound and node.leader == node.id:
+            latest.mismatch_ticks = 0
+            self._ask(node)
+
+    def _announce(self, node: Node, latest: _Round, verdict: Verdict) -> None:
+        voters = node.configuration.deciders
+        for raft_id in _others(node):
+            if raft_id not in voters or latest.values.get(raft_id) == verdict.value:
+                self._send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
+            elif raft_id in latest.values and (self._in_repair == raft_id or self._in_repair not in voters):
+                is_sent = self._send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # not to an older release
+                self._in_repair = raft_id if is_sent else self._in_repair
 
 
 def _others(node: Node) -> list[int]:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from twisted.logger import Logger
 
-from znoded.net.limited_log import LimitedLog
+from znoded.net.rate_limited_log import RateLimitedLog
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
@@ -22,12 +22,12 @@ log = Logger()
 class EventLog:
     """`number_of(raft_id)` is the member number that operators know."""
 
-    def __init__(self, reactor: Any, number_of: Callable[[int], int], standalone: bool) -> None:
+    def __init__(self, reactor: Reactor, number_of: Callable[[int], int], standalone: bool) -> None:
         self._seconds: Callable[[], float] = reactor.seconds
         self._number_of = number_of
         self._standalone = standalone
-        self._elections = LimitedLog(log, reactor, "elections", LINES_PER_MINUTE)
-        self._snapshots = LimitedLog(log, reactor, "snapshots", LINES_PER_MINUTE)
+        self._elections = RateLimitedLog.about(log, reactor, "elections", LINES_PER_MINUTE)
+        self._snapshots = RateLimitedLog.about(log, reactor, "snapshots", LINES_PER_MINUTE)
         self._leader, self._term, self._role = NOBODY, 0, Role.FOLLOWER
         self._leader_number = 0  # kept, since a removed leader has no number any more
         self._transfer_to: int | None = None

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.replica.coalescing import Crowd, DelayTimer
-from znoded.zab_raft.storage.log_thread import Reactor
+from znoded.zab_raft.replica.coalescing import BatchWindow, DelayTimer
 
 #: A leader with so many entries that are not committed is busy.
 BUSY_ENTRIES = 8
@@ -22,26 +22,32 @@ FULL_BATCH_COMMANDS = 128
 #: So many, of different clients and just committed, or waiting, are a crowd.
 CROWD_COMMANDS = 32
 #: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
-PATIENCE_PER_WRITE_S = 100e-6
+TIMEOUT_PER_WRITE_S = 100e-6
 
 
-class Gathering:
+class GroupCommit:
     """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended.
 
     Unless `delays` are on, a leader with other members lets nothing wait.
     """
 
-    def __init__(self, reactor: Reactor, wake: Callable[[], None], delays: bool, timer: DelayTimer) -> None:
+    def __init__(self, reactor: Reactor, node: Node, wake: Callable[[], None], delays: bool, timer: DelayTimer) -> None:
+        self._node = node
         self._delays = delays
         self._timer = timer
-        self._writers = Crowd(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, PATIENCE_PER_WRITE_S, wake)
+        self._writers = BatchWindow(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, wake)
         self._committed_index = 0
 
-    def is_over(self, node: Node, waiting: int, batch_clients: int) -> bool:
+    def is_over(self, waiting: int, batch_clients: int) -> bool:
         """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn.
 
         Of each client of the last batch one write is expected: the burst of a single one is no crowd.
         """
+        node = self._node
+        if not waiting and batch_clients < CROWD_COMMANDS:
+            self._timer.note(False)
+            self._committed_index = node.committed_index
+            return False
         if len(node.progress) == 1:
             self._timer.note(False)
             return waiting > 0 and node.last_index == node.committed_index

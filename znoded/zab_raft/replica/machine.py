@@ -1,18 +1,18 @@
-"""What a member of a cell drives: a state machine that knows who leads and who the members are."""
+"""The interfaces that a replica calls: the state machine, and the parts that follow leadership and membership."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import Enum
 from typing import NamedTuple, Protocol
 
 from znoded.zab_raft.core.conf_change import ConfChange
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.proxies import Proxies
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.storage import state_machine
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.increment import Changes
-from znoded.zab_raft.storage.state_machine import StateMachine
 
 
 class Refusal(Enum):
@@ -30,15 +30,15 @@ class Plan(NamedTuple):
     """
 
     change: ConfChange
-    roster: Roster
+    roster: Membership
     has_moved: bool = False
 
 
 class OfflineMachine(Protocol):
-    """A state machine that serves nobody; see `CellMachine` for the calls that both have."""
+    """A state machine that serves nobody; its other calls are those of `StateMachine` and `MembershipPlanner`."""
 
     @property
-    def roster(self) -> Roster: ...
+    def roster(self) -> Membership: ...
 
     @property
     def loose_tables(self) -> Collection[bytes]: ...
@@ -47,7 +47,11 @@ class OfflineMachine(Protocol):
     def zxid(self) -> int:
         """That of the last command applied."""
 
-    def found(self, roster: Roster) -> None: ...
+    @property
+    def history(self) -> bytes:
+        """The same for two states if and only if their zxids tell which is newer; see `SeedMark`."""
+
+    def bootstrap(self, roster: Membership) -> None: ...
 
     def load(self, read_table: ReadTable) -> None: ...
 
@@ -55,12 +59,12 @@ class OfflineMachine(Protocol):
 
     def take_changes(self) -> Changes: ...
 
-    def begin_cell(self, index: int, roster: Roster, origin: Origin) -> None:
+    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
         """Apply the first entry of a new cell with these members; a standalone one has none."""
 
 
-class CellMachine(StateMachine, Protocol):
-    """The calls that a member of a cell makes beside those of a lone one, all but one in the reactor's thread.
+class StateMachine(state_machine.StateMachine, Protocol):
+    """The replicated state. All calls but `read_ahead` come in the reactor's thread.
 
     `load` may come at any time: a snapshot from the leader took the place of the state, and of what had changed in it
     since the last checkpoint. What was proposed here and not applied may be in it, and comes to be applied once more.
@@ -70,26 +74,8 @@ class CellMachine(StateMachine, Protocol):
     """
 
     @property
-    def roster(self) -> Roster:
-        """The members as of the last applied command; the founding ones if none has told of others."""
-
-    @property
     def level(self) -> int:
         """The feature level as of the last applied command."""
-
-    @property
-    def proxies(self) -> Proxies:
-        """Who takes the proxies that dial the peer port."""
-
-    @property
-    def stamp_bytes(self) -> int:
-        """How many bytes at the start of a command `stamped` may change."""
-
-    def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
-        """At the leader: commands that another member forwarded, with this member's time in them."""
-
-    def new_term(self) -> bytes:
-        """At the leader: the command that puts the replica's required feature level in force."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
         """The tables that all members have in common, each with a copy of its unstored changes; and all other state."""
@@ -101,35 +87,48 @@ class CellMachine(StateMachine, Protocol):
         meantime.
         """
 
-    def found(self, roster: Roster) -> None:
-        """The cell was founded with these members. A state may be loaded behind that."""
+    def work_ahead(self) -> None:
+        """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
 
     def offline(self) -> OfflineMachine:
         """A new, empty machine of the same kind, in which a seed is prepared."""
 
+
+class LeaderListener(Protocol):
+    """Is told who leads, and makes the commands that only a leader makes."""
+
+    @property
+    def stamp_bytes(self) -> int:
+        """How many bytes at the start of a command `stamped` may change."""
+
     def lead(self, term: int) -> list[bytes]:
         """This member leads now, and everything of earlier terms is applied: the commands to propose first."""
+
+    def new_term(self) -> bytes:
+        """At the leader: the command that puts the replica's required feature level in force."""
+
+    def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
+        """At the leader: commands that another member forwarded, with this member's time in them."""
+
+    def count_clients(self, commands: list[bytes]) -> int:
+        """At the leader: how many different clients these come from. Only the timing of batches depends on it."""
 
     def leader_changed(self, leader: int, term: int) -> None:
         """The member with this number leads; 0: none is known."""
 
     def leader_reached(self) -> None:
-        """There is a way to the leader again: what it was told last may be lost."""
+        """There is a way to the leader again: what it was sent last may be lost."""
 
-    def count_clients(self, commands: list[bytes]) -> int:
-        """How many different clients these come from. Only a leader's timing depends on it."""
 
-    def work_ahead(self) -> None:
-        """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
+class MembershipPlanner(Protocol):
+    """Knows the members that the state names, and turns a client's command into a change of them."""
 
-    def told(self, payload: bytes) -> None:
-        """At the leader: a member told this with `tell_leader`."""
+    @property
+    def roster(self) -> Membership:
+        """The members as of the last applied command; the first ones if none has told of others."""
 
-    def usage_reported(self, raft_id: int, payload: bytes) -> None:
-        """Another member sent this with `tell_members`."""
-
-    def proxies_reported(self, raft_id: int, report: bytes) -> None:
-        """Another member sent this with `report_proxies`."""
+    def bootstrap(self, roster: Membership) -> None:
+        """The cluster began with these members. A state may be loaded after that."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
         """What a client's change comes to, in the state as it is.
@@ -143,3 +142,37 @@ class CellMachine(StateMachine, Protocol):
 
     def original(self, command: bytes) -> bytes:
         """What was proposed, given what `plan_change` or `refused_change` made of it; any other command as it is."""
+
+
+class DigestListener(Protocol):
+    """Is told how the comparison of the members' states goes."""
+
+    @property
+    def has_proxies(self) -> bool:
+        """Whether any proxy or worker follows this member: then even a sole member computes digests."""
+
+    @property
+    def diverged_proxies(self) -> int:
+        """How often a proxy or worker has come back to this member because its copy differed."""
+
+    def digest_begun(self, index: int) -> None:
+        """The digest of the state as it is now, at this log index, is being computed."""
+
+    def digest_settled(self, index: int, value: int) -> None:
+        """This is the cluster's digest at that index, whatever this member's is."""
+
+    def member_diverged(self, number: int, index: int) -> None:
+        """The state of this member differed from the cluster's at this index. May be repeated."""
+
+
+class Application(NamedTuple):
+    """All that a replica calls."""
+
+    machine: StateMachine
+    leader: LeaderListener
+    membership: MembershipPlanner
+    digests: DigestListener
+    #: Takes the proxies that dial the peer port.
+    proxies: Proxies | None = None
+    #: Called when this member turns out to have been removed and added again; see `rejoin`.
+    added_again: Callable[[], None] | None = None

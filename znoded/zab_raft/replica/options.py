@@ -7,9 +7,9 @@ from hashlib import sha256
 
 from znoded.config.addresses import is_wildcard, split_address
 from znoded.zab_raft.core.options import Options
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import parse_members
 from znoded.zab_raft.peers.bootstrap import Table
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.server_lines import parse_members
 from znoded.zab_raft.storage.options import StorageOptions
 
 #: About how much is applied in one go, which takes some milliseconds: everybody waits for that.
@@ -20,7 +20,7 @@ STANDALONE_APPLYING_BYTES = 1 << 20
 SNAPSHOT_MS = 30_000
 
 
-def founding_table(roster: Roster) -> Table:
+def founding_table(roster: Membership) -> Table:
     """What blank members compare before they found a cell."""
     return Table(
         digest=sha256(roster.encode()).digest(),
@@ -37,7 +37,7 @@ class CellOptions:
     """
 
     storage: StorageOptions
-    roster: Roster
+    roster: Membership
     table: Table
     heartbeat_ms: int = 100
     election_ms: int = 1_000
@@ -65,8 +65,8 @@ class CellOptions:
         for named in parse_members(line):
             own = members[self.storage.member]
             members[own.number] = replace(own, peer=named.peer, client=named.client)
-        roster = Roster.founding(members.values())
-        return replace(self, roster=roster, table=founding_table(roster))
+        roster = Membership.founding(members.values())
+        return replace(self, roster=roster, table=founding_table(roster)._replace(migrates=self.table.migrates))
 
     @property
     def tail_bytes(self) -> int:

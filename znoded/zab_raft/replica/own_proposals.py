@@ -50,22 +50,18 @@ class OwnProposals:
         self._stamp_bytes = stamp_bytes
         self._ahead: deque[bytes] = deque()  # went into the log ahead of `_proposals`
         self._proposals: list[Proposal] = []
-        self._to_give = 0
+        #: How many the leader was not given yet.
+        self.to_give = 0
         self._given_bytes = 0
         self.size_bytes = 0
 
     def __len__(self) -> int:
         return len(self._proposals) + len(self._ahead)
 
-    @property
-    def all_given(self) -> bool:
-        """The leader has all of them."""
-        return not self._to_give
-
     def add(self, proposals: Sequence[Proposal]) -> None:
         """More was proposed."""
         self._proposals += proposals
-        self._to_give += len(proposals)
+        self.to_give += len(proposals)
         self.size_bytes += sum(map(len, proposals))
 
     def add_ahead(self, commands: Sequence[bytes]) -> None:
@@ -76,22 +72,22 @@ class OwnProposals:
     def take(self) -> list[Proposal]:
         """What the leader was not given yet, as far as it has room; it counts as given from now on."""
         room_bytes = GIVEN_BYTES_LIMIT - self._given_bytes
-        if room_bytes <= 0 or not self._to_give:
+        if room_bytes <= 0 or not self.to_give:
             return []
-        taken = self._proposals[-self._to_give :]
+        taken = self._proposals[-self.to_give :]
         size_bytes = self.size_bytes - self._given_bytes - sum(map(len, self._ahead))
         if size_bytes > room_bytes:
             taken = first_within(taken, room_bytes)
             size_bytes = sum(map(len, taken))
         self._given_bytes += size_bytes
-        self._to_give -= len(taken)
+        self.to_give -= len(taken)
         return taken
 
     def give_again(self) -> None:
         """The leader is another one, or what was given to it may be lost."""
         self._proposals += self._ahead
         self._ahead.clear()
-        self._to_give = len(self._proposals)
+        self.to_give = len(self._proposals)
         self._given_bytes = 0
 
     def applied(self, commands: Sequence[bytes]) -> None:
@@ -117,14 +113,14 @@ class OwnProposals:
     def _forget(self, count: int) -> None:
         """The first ones are done. Those of them that this leader was not given, an earlier leader had."""
         proposals = self._proposals
-        given = len(proposals) - self._to_give
+        given = len(proposals) - self.to_give
         size_bytes = sum(map(len, proposals[:count]))
         self.size_bytes -= size_bytes
         if count <= given:
             self._given_bytes -= size_bytes
         else:
             self._given_bytes = 0
-            self._to_give -= count - given
+            self.to_give -= count - given
         del proposals[:count]
 
     def _is_made_of(self, command: bytes, proposal: Proposal) -> bool:

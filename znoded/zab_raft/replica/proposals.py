@@ -10,9 +10,9 @@ from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.membership.changes import keeps_quorum
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
-from znoded.zab_raft.replica.machine import CellMachine, Plan, Refusal
-from znoded.zab_raft.replica.membership import keeps_quorum
+from znoded.zab_raft.replica.machine import LeaderListener, MembershipPlanner, Plan, Refusal
 from znoded.zab_raft.replica.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
@@ -29,39 +29,38 @@ class Proposals:
     `synced()` tells the members that are connected and up to date, as far as this leader knows.
     """
 
-    def __init__(self, machine: CellMachine, synced: Callable[[], frozenset[int]]) -> None:
-        self.own = OwnProposals(machine.original, machine.stamp_bytes)
+    def __init__(
+        self, leader: LeaderListener, planner: MembershipPlanner, synced: Callable[[], frozenset[int]]
+    ) -> None:
+        self.own = OwnProposals(planner.original, leader.stamp_bytes)
         #: How many clients the last batch came from that this member gave to the core.
         self.batch_clients = 0
-        self._machine = machine
+        #: For the core, in order.
+        self.waiting: list[Proposal] = []
+        self._leader = leader
+        self._planner = planner
         self._synced = synced
-        self._waiting: list[Proposal] = []
-        self._leads_in_term = 0
+        self._leads_in_term = -1
         self._change_waits = False
-
-    @property
-    def waiting_count(self) -> int:
-        """How many wait for the core."""
-        return len(self._waiting)
 
     def leads(self, node: Node) -> bool:
         """This member leads, and everything of earlier terms is applied here."""
-        return node.role is Role.LEADER and self._leads_in_term == node.term
+        return node.leading_term == self._leads_in_term
 
     def term_started(self, node: Node, term: int) -> None:
         """The first entry of a leader was applied. If it is this one, it takes proposals from now on."""
         if node.role is Role.LEADER and term == node.term:
             self._leads_in_term = term
-            self.add_first(self._machine.lead(term))
+            self.add_first(self._leader.lead(term))
 
     def add_first(self, commands: list[bytes]) -> None:
         """Propose these before all that waits. They belong to this leadership, and no later leader gets them."""
-        self._waiting[:0] = commands
+        self.waiting[:0] = commands
 
     def leader_changed(self, node: Node) -> None:
         """What was given to the leader of before is given to the next one again."""
         if node.role is not Role.LEADER:
-            self._waiting.clear()
+            self.waiting.clear()
             self._change_waits = False
         self.own.give_again()
 
@@ -72,17 +71,15 @@ class Proposals:
     def take_forwarded(self, node: Node, term: int, proposals: Iterable[Proposal]) -> None:
         """Only what is meant for this leadership: the member gives all of it to the next leader again, in order."""
         if node.role is Role.LEADER and term == node.term:
-            self._waiting.extend(proposals)
+            self.waiting.extend(proposals)
 
     def hand_over(self, node: Node, send: Send) -> None:
         """Give the leader what was proposed here; this member itself, once it takes proposals.
 
         What does not go through is given again when there is a connection.
         """
-        if self.own.all_given:
-            return
         if self.leads(node):
-            self._waiting.extend(self.own.take())
+            self.waiting.extend(self.own.take())
         elif node.role is not Role.LEADER and node.leader != NOBODY:
             for kind, record in _frames(node.term, self.own.take()):
                 if not send(node.leader, kind, record):
@@ -91,18 +88,18 @@ class Proposals:
     def propose(self, node: Node) -> None:
         """Propose in order; what the core does not take now, it may take the next time."""
         try:
-            while self._waiting and self.leads(node):
-                first = self._waiting[0]
+            while self.waiting and self.leads(node):
+                first = self.waiting[0]
                 if isinstance(first, ChangeRequest):
                     self._change_waits = node.applied_index < node.last_index
                     if self._change_waits:
                         return  # it is planned in the state that all before it makes
                     self._propose_change(node, first.command)
-                elif len(self._waiting) >= HALVED_COMMANDS and _is_idle_sole_voter(node):
-                    self._propose_commands(node, self._waiting[: len(self._waiting) // 2])
+                elif len(self.waiting) >= HALVED_COMMANDS and _is_idle_sole_voter(node):
+                    self._propose_commands(node, self.waiting[: len(self.waiting) // 2])
                     return
                 else:
-                    self._propose_commands(node, self._waiting)
+                    self._propose_commands(node, self.waiting)
         except Refused:
             return
 
@@ -126,22 +123,22 @@ class Proposals:
         commands = _first_commands(first)
         node.propose(commands)
         if len(node.progress) > 1:  # a sole voter waits for no clients
-            self.batch_clients = self._machine.count_clients(commands)
-        del self._waiting[: len(commands)]
+            self.batch_clients = self._leader.count_clients(commands)
+        del self.waiting[: len(commands)]
 
     def _propose_change(self, node: Node, command: bytes) -> None:
-        planned = self._machine.plan_change(command)
+        planned = self._planner.plan_change(command)
         if isinstance(planned, bytes):
             node.propose([planned])
         elif refusal := self._try_change(node, planned):
-            node.propose([self._machine.refused_change(command, refusal)])
-        del self._waiting[0]
+            node.propose([self._planner.refused_change(command, refusal)])
+        del self.waiting[0]
 
     def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
         """Propose the change, or say why not. Raises Refused if it can be proposed later."""
         try:
             after = changed(node.configuration, plan.change)
-            before = plan.roster if plan.has_moved else self._machine.roster
+            before = plan.roster if plan.has_moved else self._planner.roster
             if not keeps_quorum(after, self._synced(), before, plan.roster):
                 return Refusal.NO_QUORUM
             node.propose_change(plan.change)

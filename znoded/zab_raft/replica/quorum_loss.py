@@ -10,6 +10,7 @@ The steps, each of which is durable before the next begins:
     the new cell's id in DATA/meta: from here on the directory is none of the old cell, and refused until all is done
     the checkpoint: the state, the configuration and the roster of the new cell, in one
     DATA/peers removed: whom the old cell knew
+    DATA/standing: there is no other voter
     the record again, as finished
 
 Run again, it goes on where it was cut short. The log stays as it is: the next start finds that it does not lead to the
@@ -25,13 +26,15 @@ from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member, Role
+from znoded.zab_raft.membership.standing import Standing, read_standing, write_standing
 from znoded.zab_raft.peers import incarnations
-from znoded.zab_raft.peers.identity import is_pinned, new_cell_id
+from znoded.zab_raft.peers.identity import successor_id
 from znoded.zab_raft.replica.bootstrap import StoredState
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members import Roster
 from znoded.zab_raft.replica.recovery_records import Renewal, Renewals
-from znoded.zab_raft.replica.server_lines import Role
+from znoded.zab_raft.replica.state import CellState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin
 from znoded.zab_raft.storage.files import Files
@@ -46,7 +49,7 @@ class By(NamedTuple):
     version: str
 
 
-class Survivor(StoredState):
+class QuorumLossRecovery(StoredState):
     """The data directory of a stopped member of a cell, open."""
 
     def __init__(self, path: str, machine: OfflineMachine, files: Files | None = None) -> None:
@@ -63,6 +66,8 @@ class Survivor(StoredState):
             store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables)
             on_error.callback(store.close)
             super().__init__(self.directory, store, machine)
+            if not self.highest_id:
+                raise DirectoryError(f"{path} has not received its cluster's data yet: recover another survivor")
             on_error.pop_all()
 
     @property
@@ -77,9 +82,29 @@ class Survivor(StoredState):
         return record if record and not record.finished else None
 
     @property
-    def roster(self) -> Roster:
+    def roster(self) -> Membership:
         """The members, as of the last entry."""
         return self.machine.roster
+
+    @property
+    def others(self) -> dict[int, Member]:
+        """The other members by raft id, with voters whose removal is in the log but has not taken effect."""
+        leaving = {raft_id: member for raft_id, member in self.roster.former.items() if raft_id in self._other_voters}
+        return {
+            raft_id: member
+            for raft_id, member in (leaving | dict(self.roster.members)).items()
+            if raft_id != self.meta.raft_id
+        }
+
+    @property
+    def needs_others(self) -> bool:
+        """It cannot lead alone."""
+        return self.roster.voters != {self.meta.raft_id} or bool(self._other_voters)
+
+    @property
+    def _other_voters(self) -> tuple[int, ...]:
+        standing = read_standing(self.directory.path, self.meta.cell)
+        return standing.other_voters if standing else ()
 
     def begin_new_cell(self, by: By) -> Renewal:
         """Make this member the only one of a new cell, or finish that.
@@ -94,6 +119,7 @@ class Survivor(StoredState):
         if self._store.index != record.first_index:
             self._store_beginning(record)
         self._forget_peers()
+        write_standing(self.directory, Standing(record.new_cell, record.first_index, ()))
         finished = replace(record, finished=by.time)
         self._renewals.put(finished)
         return finished
@@ -109,7 +135,7 @@ class Survivor(StoredState):
             raise DirectoryError(f"{self.directory.path}: member {member} was removed from the cluster")
         return Renewal(
             by.time, "", by.host, by.user, by.version, member, self.meta.raft_id, self.meta.cell,
-            new_cell=new_cell_id(pinned=is_pinned(bytes.fromhex(self.meta.cell))).hex(),
+            new_cell=successor_id(bytes.fromhex(self.meta.cell)).hex(),
             old_members=self.roster.text.splitlines(),
             last_index=self.last_index,
             last_term=self.last_term,
@@ -120,9 +146,10 @@ class Survivor(StoredState):
 
     def _store_beginning(self, record: Renewal) -> None:
         raft_id = record.raft_id
-        alone = Roster({raft_id: replace(self.roster.members[raft_id], role=Role.VOTER)})
+        alone = Membership({raft_id: replace(self.roster.members[raft_id], role=Role.VOTER)})
         configuration = Configuration(frozenset({raft_id}), highest_id=max(self.highest_id, raft_id))
-        self.bootstrap(alone, configuration, Origin.RESTORE, record.first_index, record.term)
+        cell = CellState(configuration, Membership(), {}, {raft_id: self.directory.identity.incarnation})
+        self.bootstrap(alone, cell, Origin.RESTORE, record.first_index, record.term)
 
     def _forget_peers(self) -> None:
         path = os.path.join(self.directory.path, incarnations.FILE_NAME)

@@ -7,6 +7,7 @@
 3. The leader sends a snapshot, as to a member that joins. At the floor, this file and the old ones are removed.
 
 Without term and vote there is no safe repair: the member could vote twice in a term. It then has to be replaced.
+Without another voter there is none either. Who votes is in `DATA/standing`; the configuration file may lag.
 """
 
 from __future__ import annotations
@@ -27,12 +28,14 @@ from znoded.zab_raft.errors import (
     REPLACE_MEMBER,
     RESTORE_BACKUP,
     RESTORE_CLUSTER,
+    CellAbandoned,
     CheckpointDamaged,
     DirectoryError,
     FileDamaged,
     LogDamaged,
     StateDiverged,
 )
+from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
@@ -63,7 +66,7 @@ class Stage(StrEnum):
     DISCARDING = "discarding"
     #: The member takes part again, below its floor.
     REFILLING = "refilling"
-    #: The member lost an unknown part of its log, and must never take part again.
+    #: The member lost an unknown part of its log, or its cluster was given up. It must never take part again.
     EXCLUDED = "excluded"
 
 
@@ -97,7 +100,7 @@ def advising(options: CellOptions) -> Iterator[None]:
     try:
         yield
     except FileDamaged as error:
-        raise FileDamaged(f"{error}; {_manual_remedy(options)}") from error
+        raise FileDamaged(f"{error}; {_manual_remedy(options, None)}") from error
 
 
 @contextmanager
@@ -111,8 +114,9 @@ def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd
         with watching_for_a_crash(directory.state_path):
             yield floor
     except (LogDamaged, CheckpointDamaged) as error:
-        remedy = _manual_remedy(options)
-        if _has_other_voters(options) and not directory.identity.blank and salvage(directory.log_path):
+        cell = directory.meta.cell
+        remedy = _manual_remedy(options, cell)
+        if _has_other_voters(options, cell) and not directory.identity.blank and salvage(directory.log_path):
             _note(directory, Stage.DAMAGED, str(error))
             remedy = REPAIRED_AT_NEXT_START
         raise type(error)(f"{error}; {remedy}") from error
@@ -121,7 +125,7 @@ def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd
 def note_failure(directory: DataDirectory, error: BaseException) -> None:
     """The running member fails: leave for its next start what that must know."""
     try:
-        if isinstance(error, LostTail):
+        if isinstance(error, LostTail | CellAbandoned):
             _note(directory, Stage.EXCLUDED, str(error))
         elif isinstance(error, StateDiverged):
             _note(directory, Stage.DIVERGED, str(error))
@@ -153,8 +157,8 @@ def _go_on(directory: DataDirectory, options: CellOptions) -> LogEnd | None:
             return None
     elif repair.stage in (Stage.DAMAGED, Stage.DIVERGED):
         promises = salvage(directory.log_path)
-        if promises is None or not _has_other_voters(options):
-            raise LogDamaged(f"{repair.reason}; {_manual_remedy(options)}")
+        if promises is None or not _has_other_voters(options, directory.meta.cell):
+            raise LogDamaged(f"{repair.reason}; {_manual_remedy(options, directory.meta.cell)}")
         floor = max(promises.floor, repair.promises.floor)  # an earlier repair may be unfinished
         repair = _write(directory, Repair(Stage.DISCARDING, repair.reason, promises._replace(floor=floor)))
     if repair.stage is Stage.DISCARDING:
@@ -208,14 +212,17 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
     files.sync_directory(path)
 
 
-def _has_other_voters(options: CellOptions) -> bool:
+def _has_other_voters(options: CellOptions, cell: str | None) -> bool:
+    """The file decides only for a member that has recorded no membership, as after an older version."""
+    if standing := read_standing(options.storage.data_dir, cell):
+        return bool(standing.other_voters)
     return bool(options.roster.voters - {options.roster.raft_id(options.storage.member)})
 
 
-def _manual_remedy(options: CellOptions) -> str:
+def _manual_remedy(options: CellOptions, cell: str | None) -> str:
     if options.standalone:
         return RESTORE_BACKUP
-    return REPLACE_MEMBER if _has_other_voters(options) else RESTORE_CLUSTER
+    return REPLACE_MEMBER if _has_other_voters(options, cell) else RESTORE_CLUSTER
 
 
 def _note(directory: DataDirectory, stage: Stage, reason: str) -> None:

@@ -1,55 +1,266 @@
-"""A member's replica: what is asked of it, what the other members say, its beginning and its end."""
+"""A member's replica: its status, what can be asked of it, and the assembly of its parts."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
-from contextlib import ExitStack
+import random
+from collections.abc import Callable, Generator, Iterable
+from functools import cached_property, partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, inlineCallbacks
+from twisted.internet.defer import Deferred, fail, inlineCallbacks
+from twisted.internet.interfaces import IDelayedCall
+from twisted.python.threadpool import ThreadPool
 
-from znoded.config.addresses import is_wildcard
-from znoded.zab_raft.core.messages import NOBODY, InstallSnapshot
+from znoded.net.call_soon import call_soon_of
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.core.errors import Reason, Refused
+from znoded.zab_raft.core.messages import NOBODY
+from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import CellAbandoned, CheckpointFailed
-from znoded.zab_raft.peers.bootstrap import Found, Welcome
-from znoded.zab_raft.peers.wire import Change, Digest, DigestRequest, Forward, FrameKind, FrameRecord
-from znoded.zab_raft.replica.bootstrap import Seed, seed_origin
-from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.membership.changes import MemberStatus
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
+from znoded.zab_raft.replica.bus import PeerBus
+from znoded.zab_raft.replica.checkpoints import Checkpoints
+from znoded.zab_raft.replica.commit_notices import CommitNotices
+from znoded.zab_raft.replica.digests import Digests
+from znoded.zab_raft.replica.elections import Elections
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.group_commit import GroupCommit
+from znoded.zab_raft.replica.health import DiskMonitor, StallDetector
 from znoded.zab_raft.replica.keep_alive import BUSY_LIMIT_S, signs_of_life
-from znoded.zab_raft.replica.members import Roster
-from znoded.zab_raft.replica.membership import MemberStatus, statuses
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.lossy_leader import LossyLeader
+from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.own_proposals import ChangeRequest
-from znoded.zab_raft.replica.repair import advising, repairing
-from znoded.zab_raft.replica.start import enter
-from znoded.zab_raft.replica.write_queue import Arrival
+from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents, Receivers
+from znoded.zab_raft.replica.proposals import Proposals
+from znoded.zab_raft.replica.read_barrier import ReadBarrier
+from znoded.zab_raft.replica.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.repair import note_failure
+from znoded.zab_raft.replica.retention import Retention
+from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
+from znoded.zab_raft.replica.start import Recovered
+from znoded.zab_raft.replica.startup import MakePeers, Startup
+from znoded.zab_raft.replica.timings import Timings
+from znoded.zab_raft.replica.upgrade import Upgrade
+from znoded.zab_raft.replica.write_queue import WriteQueue
 from znoded.zab_raft.storage.backup import copy_checkpoint
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
+from znoded.zab_raft.storage.checkpointer import Checkpointer, checkpoint_pool
 from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.log_thread import LogThread, tell_room
 
 #: How long a member that stops waits for its proposals, and then for another leader.
-STOP_PATIENCE_S = 2.0
+STOP_TIMEOUT_S = 2.0
 #: So many commands may wait while the disk of a standalone member is full.
 ATTACHES_LIMIT = 1_000
-#: A TELL frame that asks the leader to hand over: this, then the number of the successor or nothing. It is shorter than
-#: one session id, so a leader of an older release ignores it.
-TRANSFER_REQUEST = b"T"
+#: While so much waits for a full disk, no more is taken from proxies.
+MAX_ACCEPTED_BYTES = 16 << 20
+
+MakeLogThread = Callable[..., LogThread]
 
 
-class Replica(Driver):
+class Replica:
     """One member's replicated log and state machine, in a cell of one or more.
 
     A standalone member is a cell of one voter that opens no peer port.
 
     `writable` is false before it has started, while the disk is full, and from `stop` or a fatal error on; without a
     leader, what is proposed waits. `on_fatal(error)` is called when the member must not go on: the process has to exit.
+
+    `application()` is not called before the replica is used, so the application can be built on the replica.
     """
 
-    _kept_alive_s = 0.0
-    #: Called when this member turns out to have been removed and added again; see `rejoin`.
-    on_added_again: Callable[[], None] | None = None
+    def __init__(
+        self,
+        reactor: Reactor,
+        options: CellOptions,
+        application: Callable[[], Application],
+        on_fatal: Callable[[BaseException], None],
+        make_peers: MakePeers,
+        files: Files | None = None,
+        make_log_thread: MakeLogThread = LogThread,
+        make_pool: Callable[[], ThreadPool] = checkpoint_pool,
+        random_below: Callable[[int], int] = random.SystemRandom().randrange,
+    ) -> None:
+        self.writable = False
+        self.standalone = options.standalone
+        self.timings = Timings(reactor.seconds)
+        self.bus = PeerBus(lambda: self._running.id, self._recipients, lambda *frame: self._peers.send(*frame))
+        self._reactor = reactor
+        self._call_soon = call_soon_of(reactor)
+        self._options = options
+        self._get_application = application
+        self._on_fatal = on_fatal
+        self._make_log_thread = make_log_thread
+        self._make_pool = make_pool
+        self._random_below = random_below
+        self._life = life = Lifecycle(reactor, self._on_failed)
+        self._events = EventLog(reactor, lambda raft_id: self._members.number(raft_id), options.standalone)
+        self._disk = DiskMonitor(options.core.election_ticks)
+        self._reads = ReadBarrier()
+        self._stalls = StallDetector(options.core.election_ticks, self._reads.add)
+        self._peer_events = PeerEvents(
+            lambda: self._receivers, life, self.bus, self._wake, self.transfer_leadership, self._added_again
+        )
+        self._startup = Startup(options, files or Files(), make_peers, self._peer_events, random_below, self._outdated)
+        # From `_run` on:
+        self._node: Node | None = None
+        self._receivers: Receivers | None = None
+        self._members: MembershipTracker
+        self._checkpoints: Checkpoints
+        self._checkpointer: Checkpointer
+        self._snapshots: SnapshotTransfer
+        self._loop: ReadyLoop
+        self._tick_timer: IDelayedCall | None = None
+        self._is_open = False
+        self._turn_is_due = False
+        self._kept_alive_s = 0.0
 
-    # ---- what it is
+    # ---- the parts
+
+    @cached_property
+    def _application(self) -> Application:
+        return self._get_application()
+
+    @cached_property
+    def _proposals(self) -> Proposals:
+        return Proposals(self._application.leader, self._application.membership, lambda: self._members.synced())
+
+    @cached_property
+    def digests(self) -> Digests:
+        return Digests(
+            self._application.machine,
+            self._application.digests,
+            self._options.core.election_ticks,
+            lambda raft_id, kind, record: self._peers.send(raft_id, kind, record),
+            self._compute_digest,
+            lambda: self._checkpointer.verify(),
+            lambda: self._checkpoints.keep_evidence(),
+            lambda raft_id: self._members.number(raft_id),
+            self._life.fail,
+        )
+
+    @property
+    def directory(self) -> DataDirectory:
+        """There from `start` on."""
+        return self._startup.directory
+
+    @property
+    def _store(self) -> Checkpoint:
+        return self._startup.store
+
+    @property
+    def _peers(self) -> Peers:
+        return self._startup.peers
+
+    @property
+    def _running(self) -> Node:
+        if self._node is None:
+            raise Refused(Reason.NO_LEADER, "the member has not joined its cluster yet")
+        return self._node
+
+    def _assemble(self, recovered: Recovered) -> None:
+        """Make the parts that need the core."""
+        node, reactor, life, events, timings = recovered.node, self._reactor, self._life, self._events, self.timings
+        options, directory, store, peers = self._startup.options, self.directory, self._store, self._peers
+        machine, leader, planner = self._application.machine, self._application.leader, self._application.membership
+        proposals, wake, turn = self._proposals, self._wake, self._turn
+        self._upgrade = Upgrade(peers, machine, leader, proposals)
+        self._members = members = MembershipTracker(
+            node, recovered.cell, peers, directory, options, lambda: self.roster, lambda: self.leads
+        )
+        self._elections = elections = Elections(
+            reactor, node, life, members, proposals, peers, leader, events, timings, self._random_below, wake, turn
+        )
+        self._lossy_leader = LossyLeader(options.core.election_ticks, peers.lossy, elections.hand_over)
+        retention = Retention(options.tail_bytes)
+        for write in recovered.writes:
+            retention.written(*write)
+        timings.syncs = recovered.log.syncs
+        self._log_thread = log_thread = self._make_log_thread(
+            recovered.log, reactor, lambda batch: self._loop.written(batch), self._room_changed, life.fail
+        )
+        self._write_queue = write_queue = WriteQueue(log_thread.append, lambda ready: self._snapshots.install(ready))
+        make_checkpointer = partial(
+            Checkpointer, reactor, options.storage, store, machine, on_fatal=life.fail, pool=self._make_pool()
+        )
+        self._checkpoints = Checkpoints(
+            node,
+            life,
+            directory,
+            store,
+            make_checkpointer,
+            members,
+            log_thread,
+            retention,
+            self._disk,
+            events,
+            timings,
+            lambda: self._snapshots.is_arriving,
+            wake,
+        )
+        self._checkpointer = checkpointer = self._checkpoints.checkpointer
+        self._snapshots = snapshots = SnapshotTransfer(
+            node,
+            life,
+            store,
+            checkpointer,
+            machine,
+            planner,
+            members,
+            peers,
+            log_thread,
+            write_queue,
+            events,
+            wake,
+            turn,
+        )
+        group_commit = GroupCommit(reactor, node, wake, options.batch_delays, timings.batch_delay)
+        notices = CommitNotices(reactor, node, life, turn, options.batch_delays)
+        self._loop = ReadyLoop(
+            reactor,
+            node,
+            life,
+            machine,
+            peers,
+            proposals,
+            group_commit,
+            notices,
+            self._reads,
+            write_queue,
+            retention,
+            checkpointer,
+            snapshots,
+            members,
+            elections,
+            self._upgrade,
+            self.digests,
+            timings,
+            wake,
+        )
+        self.bus.on(FrameKind.CONFIGURED, members.file_reported)
+        self.bus.on(FrameKind.APPLICANT, members.take_applicant)
+        self._receivers = Receivers(node, proposals, notices, self.digests, members, elections, snapshots, leader)
+        self._node = node
+
+    def _recipients(self, kind: FrameKind) -> Iterable[int]:
+        node = self._running
+        return {node.leader} - {NOBODY} if kind in TO_LEADER else self.roster.members.keys() - {node.id}
+
+    def _compute_digest(self) -> Deferred[int | None] | None:
+        if self._snapshots.is_arriving or self._life.closed:
+            return None
+        return self._checkpointer.digest(*self._application.machine.digest_input())
+
+    # ---- status
 
     @property
     def mode(self) -> str:
@@ -80,9 +291,14 @@ class Replica(Driver):
         return self._node.applied_index if self._node else 0
 
     @property
+    def leads(self) -> bool:
+        """This member leads, and everything of earlier terms is applied here."""
+        return self._node is not None and self._proposals.leads(self._node)
+
+    @property
     def leader(self) -> int:
         """The number of the member that leads. 0 also if none is known: see `has_leader`."""
-        return self._number(self._node.leader) if self._node else 0
+        return self._members.number(self._node.leader) if self._node else 0
 
     @property
     def required_level(self) -> int:
@@ -106,27 +322,24 @@ class Replica(Driver):
     @property
     def reaches_leader(self) -> bool:
         """There is a leader, and what is meant for it has a way there."""
-        return self._node is not None and self.has_leader and self._is_connected(self._node.leader)
+        return self._node is not None and self.has_leader and self._members.is_connected(self._node.leader)
 
     @property
     def stall(self) -> str:
-        """Why this member falls behind the cluster and must not serve clients; empty if it does not."""
-        if self._floor is not None and not self.applied_index:
+        """Why this member must not serve clients: it falls behind the cluster or differs from it. Empty if it may."""
+        if self._startup.floor is not None and not self.applied_index:
             return "this member is being repaired and waits for a snapshot from the leader"
         if not self._stalls.is_stalled:
-            return ""
+            return self.digests.doubt
         cause = self.disk_fault or ("" if self._disk.has_room else "the disk is full")
+        if not cause and (fault := self._peers.fault(self._running.leader)):
+            cause = f"check the link to the leader, member {self.leader}: {fault}"
         return f"this member has stalled and does not apply what the cluster commits{cause and ': '}{cause}"
 
     @property
     def disk_fault(self) -> str:
         """Says that a write to the log hangs; empty if none does."""
         return "the disk hangs, a write to the log does not finish" if self._disk.hangs else ""
-
-    @property
-    def leader_silent_ms(self) -> int:
-        """How long ago a leader was heard, or this member led."""
-        return int((self._reactor.seconds() - self._leader_heard_s) * 1000)
 
     @property
     def outstanding(self) -> int:
@@ -138,32 +351,30 @@ class Replica(Driver):
         """Their size."""
         return self._proposals.own.size_bytes
 
-    def drained(self) -> Deferred[None]:
-        """Fires when they are applied, or after `STOP_PATIENCE_S`. A standalone member waits for a slow disk."""
-        if self.standalone:
-            return self._wait_until(lambda: not self.outstanding or not self._disk.has_room, timeout_s=None)
-        return self._wait_until(lambda: not self.outstanding)
+    @property
+    def roster(self) -> Membership:
+        """The members, as of the last applied entry; none if standalone, even where the state came from a cluster."""
+        return self._options.roster if self.standalone else self._application.membership.roster
+
+    @property
+    def configuration(self) -> Configuration:
+        """The configuration of the core, as of the last applied entry."""
+        return self._members.cell.configuration
+
+    @property
+    def founding_roster(self) -> Membership:
+        """The members that the cell began with."""
+        return self._members.cell.founding_roster
 
     def members(self) -> list[MemberStatus]:
         """What this member knows of all, for the operator: at the leader, also how far each one is."""
-        node = self._running
-        return statuses(
-            self.roster, self.configuration, node.progress, node.committed_index, node.leader, self._is_connected
-        )
-
-    @property
-    def founding_roster(self) -> Roster:
-        """The members that the cell began with."""
-        return self._cell.founding_roster
+        if self._node is None:
+            raise Refused(Reason.NO_LEADER, "the member has not joined its cluster yet")
+        return self._members.statuses()
 
     def file_reports(self) -> dict[int, bytes]:
         """What the connected members said last with `report_file`, by member number."""
-        members = self.roster.members
-        return {
-            members[raft_id].number: report
-            for raft_id, report in self._file_reports.items()
-            if raft_id in members and self._is_connected(raft_id)
-        }
+        return self._members.file_reports() if self._node else {}
 
     # ---- life
 
@@ -174,61 +385,37 @@ class Replica(Driver):
         Fires when the member is in its cell: there may be no leader yet. A standalone member leads by then, and has
         applied its whole log. Fails with `StorageError` or `OSError`.
         """
-        storage = self._options.storage
-        with advising(self._options), ExitStack() as on_error:
-            self.directory = DataDirectory(
-                storage.data_dir, storage.member, self._files, standalone=self.standalone, log_dir=storage.log_dir
-            )
-            on_error.callback(self.directory.close)
-            with repairing(self.directory, self._options) as self._floor:
-                machine = self._machine
-                self._store = Checkpoint(
-                    self.directory.state_path, self._files, machine.loose_tables, machine.check_loose
-                )
-                on_error.callback(self._store.close)
-                seed = self._open_seed()
-                self._peers = self._make_peers(self.directory.identity, self.directory.path, self)
-                self._peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._outdated)
-                recovered = None if self.directory.identity.blank else self._recover()
-            if not self.standalone:
-                yield self._peers.start()
-            on_error.pop_all()
+        yield self._startup.open(self._application)
         self._is_open = True
-        if recovered is None:
-            if is_wildcard(self._options.own_address):
-                self._options = self._options.with_own_line((yield self._peers.ask_own_line()))
-            table = self._options.table._replace(seed_zxid=seed.machine.zxid if seed else None)
-            decision = yield self._peers.enter_cell(table)
-            if seed and isinstance(decision, Found):
-                seed.found_cell(self._options.roster)
-                self._peers.levels.require(self.directory.meta.level)
-            else:
-                if seed:
-                    seed.set_aside()
-                enter(self.directory, self._store, decision, self._options.roster)
-            del seed  # it holds a whole state in memory
-            recovered = self._recover()
-            self._peers.adopt(self.directory.identity)
-        self._run(recovered)
+        self._run((yield self._startup.enter(self._application)))
         if self.standalone:
-            yield self._wait_until(self._has_begun_term, timeout_s=None)
-            if self._fatal_error:
+            yield self._life.wait_until(self._has_begun_term, timeout_s=None)
+            if self._life.error:
                 yield self.stop()
-                raise self._fatal_error
+                raise self._life.error
 
-    def _open_seed(self) -> Seed | None:
-        """The seed in the directory, if it needs the other members; a standalone one becomes a cell at once."""
-        origin = seed_origin(self.directory, self._store, self._options.storage.member, self.standalone)
-        if origin is None:
-            return None
-        seed = Seed(self.directory, self._store, self._machine.offline(), origin)
-        if not self.standalone:
-            return seed
-        seed.found_cell(Roster())
-        return None
+    def _run(self, recovered: Recovered) -> None:
+        self._assemble(recovered)
+        self._log_thread.start()
+        self._checkpointer.start()
+        self._members.changed()
+        self._schedule_tick()
+        self.writable = not self._life.closed
+        if self._running.configuration.voters == {self._running.id}:
+            self._running.campaign()  # nobody else could
+        self._turn()
 
     def _has_begun_term(self) -> bool:
-        return self.leads and not self._proposals.waiting_count and self.applied_index == self.last_index
+        return self.leads and not self._proposals.waiting and self.applied_index == self.last_index
+
+    def drained(self) -> Deferred[None]:
+        """Fires when the proposals made here are applied, or after `STOP_TIMEOUT_S`.
+
+        A standalone member waits for a slow disk.
+        """
+        if self.standalone:
+            return self._life.wait_until(lambda: not self.outstanding or not self._disk.has_room, timeout_s=None)
+        return self._life.wait_until(lambda: not self.outstanding, STOP_TIMEOUT_S)
 
     @inlineCallbacks
     def stop(self) -> Generator[Deferred[Any], Any, None]:
@@ -237,21 +424,21 @@ class Replica(Driver):
         Without a quorum, what was proposed stays undone.
         """
         self.writable = False
-        self._closed = True
+        self._life.close()
         if not self._is_open:
             return
         self._is_open = False
         if self._node:
             yield self.drained()
-            self._hand_leadership_over()
-            yield self._wait_until(lambda: not self._is_handing_over)
-        self._candidacy.withdraw()
+            self._elections.hand_over()
+            yield self._life.wait_until(lambda: not self._elections.is_handing_over, STOP_TIMEOUT_S)
+            self._elections.withdraw()
         if self._tick_timer and self._tick_timer.active():
             self._tick_timer.cancel()
         yield self._peers.stop()
         if self._node:
             yield self._log_thread.stop()
-            self._failed = True
+            self._life.halt()
             yield self._checkpointer.idle
             yield self._checkpointer.begin()
             self._checkpointer.stop()
@@ -259,12 +446,92 @@ class Replica(Driver):
         self._store.close()
         self.directory.close()
 
+    def _on_failed(self, error: BaseException) -> None:
+        self.writable = False
+        if self._node:
+            self._elections.withdraw()
+        self._on_fatal(error)  # first: it sets a deadline, and the disk may hang
+        note_failure(self.directory, error)
+
+    def _outdated(self, error: BaseException) -> None:
+        self._call_soon(lambda: self._life.fail(error))  # not within the handshake that found it out
+
+    def _added_again(self) -> None:
+        if self._application.added_again:
+            self._application.added_again()
+
+    # ---- turns and ticks
+
+    def _wake(self) -> None:
+        """Have a turn soon, together with all else that comes in meanwhile."""
+        if not self._turn_is_due:
+            self._turn_is_due = True
+            self._call_soon(self._woken)
+
+    def _woken(self) -> None:
+        self._turn_is_due = False
+        self._turn()
+
+    def _turn(self) -> None:
+        if self._node:
+            self._loop.turn()
+
+    def _schedule_tick(self) -> None:
+        # From now, not from when the last one was due: ticks that were missed are not made up for.
+        self._tick_timer = self._reactor.callLater(self._options.heartbeat_ms / 1000, self._tick)
+
+    def _tick(self) -> None:
+        self._schedule_tick()
+        if self._life.failed:
+            return
+        node = self._running
+        self._life.guarded(node.tick)
+        self._reads.tick()
+        if node.checkpoint_wanted and not self._checkpointer.is_stuck:
+            self._checkpointer.begin()
+        self._members.admit(node)
+        if self.leads:
+            self._upgrade.tick(node)
+        self._life.guarded(self.digests.tick, node, self.leads)
+        # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
+        self._disk.tick(self._write_queue.oldest)
+        if self._disk.is_time_to_hand_over:
+            self._elections.hand_over()
+        if not self.standalone:
+            self._lossy_leader.tick(node)
+            self._stalls.tick(node.applied_index, node.leader != NOBODY and self._members.is_connected(node.leader))
+        self._startup.look_at_repair(node, self._checkpointer.in_thread)
+        self._turn()
+
+    def keep_alive(self) -> None:
+        """Called often from long work on the reactor: while the tick is overdue, send heartbeats in its place."""
+        if self.standalone or self._tick_timer is None:
+            return
+        now_s, due_s = self._reactor.seconds(), self._tick_timer.getTime()
+        busy_s = now_s - max(due_s, self._kept_alive_s)
+        if busy_s < self._options.heartbeat_ms / 2000 or now_s - due_s > BUSY_LIMIT_S or self._life.failed:
+            return
+        self._kept_alive_s = now_s
+        for message in signs_of_life(self._running):
+            self._peers.send(message.to, FrameKind.RAFT, message)
+        self._peers.push()
+
+    def _room_changed(self, has_room: bool) -> None:
+        self._disk.room_changed(has_room)
+        self.writable = has_room and not self._life.closed
+        tell_room(has_room, self.directory.log_path)
+        self._life.waiters.poke()
+        if not has_room:
+            self._elections.hand_over()
+
+    # ---- the checkpoint
+
     def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
         """A part of a value in the checkpoint, which may be newer than the last one that is known to be stored.
 
         None too if it cannot be read now, as while a snapshot takes its place.
         """
-        return None if self._is_replaced else self._store.get(table, key, part)
+        return None if self._node and self._snapshots.is_replaced else self._store.get(table, key, part)
 
     @inlineCallbacks
     def backup(self, path: str) -> Generator[Deferred[Any], Any, None]:
@@ -279,23 +546,12 @@ class Replica(Driver):
         """Fires with a verified view of all that is applied now, to be closed. Fails with `CheckpointFailed`."""
         return self._store_applied().addCallback(lambda _none: self._checkpointer.in_thread(self._store.source))
 
-    @inlineCallbacks
-    def _store_applied(self) -> Generator[Deferred[Any], Any, None]:
+    def _store_applied(self) -> Deferred[None]:
         if self._node is None:
-            raise CheckpointFailed("the member has not joined its cluster yet: there is nothing to back up")
-        index = self.applied_index
-        while self._store.index < index:
-            if self._arrival:
-                raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
-            yield self._checkpointer.begin()
-            if self._checkpointer.is_stuck or not self._is_sound:
-                raise CheckpointFailed("no backup was made: the checkpoint cannot be stored")
+            return fail(CheckpointFailed("the member has not joined its cluster yet: there is nothing to back up"))
+        return self._checkpoints.store_applied()
 
-    def _wait_until(self, condition: Callable[[], bool], timeout_s: float | None = STOP_PATIENCE_S) -> Deferred[None]:
-        """Fires when the condition holds, when the member has failed, or after the timeout."""
-        return self._waiters.until(lambda: self._failed or condition(), timeout_s)
-
-    # ---- what is asked of it
+    # ---- requests
 
     def propose(self, commands: list[bytes]) -> bool:
         """Have commands committed and applied, in the order of the calls; False, and nothing done, if not `writable`.
@@ -318,6 +574,14 @@ class Replica(Driver):
         self._wake()
         return True
 
+    def propose_accepted(self, commands: list[bytes]) -> bool:
+        """As `propose`, also on a full disk: like those under way here, they go into the log's reserved space."""
+        if self.writable or self._life.closed or self._node is None or self.outstanding_bytes >= MAX_ACCEPTED_BYTES:
+            return self.propose(commands)
+        self._proposals.own.add(commands)
+        self._wake()
+        return True
+
     def propose_attach(self, command: bytes) -> bool:
         """Have a command committed without which a client cannot even read.
 
@@ -326,7 +590,7 @@ class Replica(Driver):
         """
         if self.writable or not self.standalone:
             return self.propose([command])
-        if self._closed or self._node is None or self.outstanding >= ATTACHES_LIMIT:
+        if self._life.closed or self._node is None or self.outstanding >= ATTACHES_LIMIT:
             return False
         self._proposals.own.add([command])
         self._wake()
@@ -354,168 +618,28 @@ class Replica(Driver):
         self._reads.add(then)
         self._wake()
 
-    def keep_alive(self) -> None:
-        """Called often from long work on the reactor: while the tick is overdue, send heartbeats in its place."""
-        if self.standalone or self._tick_timer is None:
-            return
-        now_s, due_s = self._reactor.seconds(), self._tick_timer.getTime()
-        busy_s = now_s - max(due_s, self._kept_alive_s)
-        if busy_s < self._options.heartbeat_ms / 2000 or now_s - due_s > BUSY_LIMIT_S or self._failed:
-            return
-        self._kept_alive_s = now_s
-        self._leader_heard_s = min(now_s, self._leader_heard_s + busy_s)  # it did not listen meanwhile
-        for message in signs_of_life(self._running):
-            self._peers.send(message.to, FrameKind.RAFT, message)
-        self._peers.push()
-
     def tell_leader(self, payload: bytes) -> None:
-        """Give this to the leader's machine (`told`), if there is a leader and nothing goes wrong on the way."""
-        node = self._running
-        if node.role is Role.LEADER:
-            self._machine.told(payload)
-        elif node.leader != NOBODY:
-            self._peers.send(node.leader, FrameKind.TELL, payload)
+        """Report the sessions that were heard here, if there is a leader."""
+        self.bus.send(FrameKind.TELL, payload)
 
-    def transfer_leadership(self, number: int | None) -> None:
-        """Ask the leader to hand over to this voter, by default to the most current one. The request may be lost."""
-        node = self._running
-        target = None if number is None else self.roster.raft_id(number)
-        if node.role is not Role.LEADER:
-            self.tell_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
-        elif number is None:
-            self._hand_leadership_over()
-        elif target != node.id and target in node.configuration.voters and not self._failed:
-            self._guarded(node.transfer_leader, target)
-            self._wake()
+    def tell_members(self, payload: bytes) -> None:
+        """Report what tenants used here to all other members."""
+        self.bus.send(FrameKind.USAGE, payload)
+
+    def report_file(self, report: bytes) -> None:
+        """Tell the leader which members this member's file lists, unless the leader is too old for that."""
+        self.bus.send(FrameKind.CONFIGURED, report)
 
     def require_level(self, level: int) -> None:
         """Refuse peers that do not support this feature level, without waiting for their word. Raises OSError."""
         self._peers.levels.require(level)
 
-    def tell_members(self, payload: bytes) -> None:
-        """Give this to the machines of all other members that are connected (`usage_reported`)."""
-        self._send_to_all(FrameKind.USAGE, payload)
-
-    def report_proxies(self, report: bytes) -> None:
-        """The same for `proxies_reported`, except at members that are too old for it."""
-        self._send_to_all(FrameKind.PROXIES, report)
-
-    def _send_to_all(self, kind: FrameKind, payload: bytes) -> None:
-        for raft_id in self.roster.members.keys() - {self._running.id}:
-            self._peers.send(raft_id, kind, payload)
-
-    def report_file(self, report: bytes) -> None:
-        """Tell the leader which members this member's file lists, unless the leader is too old for that."""
-        self._peers.send(self._running.leader, FrameKind.CONFIGURED, report)
-
-    # ---- what the other members say (PeerHandler)
-
-    def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        """A frame came."""
-        node = self._node
-        if node is None or self._failed:
-            return
-        if raft_id == node.leader:
-            self._leader_heard_s = self._reactor.seconds()
-        if isinstance(record, Forward):
-            self._proposals.take_forwarded(node, record.term, self._machine.stamped(record.commands))
-        elif isinstance(record, Change):
-            self._proposals.take_forwarded(
-                node, record.term, map(ChangeRequest, self._machine.stamped([record.command]))
-            )
-        elif isinstance(record, Digest | DigestRequest):
-            self._guarded(self.digests.received, node, raft_id, record)
-        elif isinstance(record, bytes):
-            if kind is FrameKind.CONFIGURED:
-                self._file_reports[raft_id] = record
-            elif kind is FrameKind.USAGE:
-                self._machine.usage_reported(raft_id, record)
-            elif kind is FrameKind.PROXIES:
-                self._machine.proxies_reported(raft_id, record)
-            elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
-                self.transfer_leadership(record[1] if len(record) > 1 else None)
-            elif node.role is Role.LEADER:
-                self._machine.told(record)
-            return  # the core has no part in it
+    def transfer_leadership(self, number: int | None) -> None:
+        """Ask the leader to hand over to this voter, by default to the most current one. The request may be lost."""
+        node = self._running
+        if node.role is not Role.LEADER:
+            self.tell_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
+        elif number is None:
+            self._elections.hand_over()
         else:
-            self._guarded(node.step, record)
-        self._wake()
-
-    def opened(self, raft_id: int) -> None:
-        """Frames to the member have a way: what the leader was given before may be lost."""
-        self._file_reports.pop(raft_id, None)  # it may have restarted with another file
-        if self._node and raft_id == self._node.leader:
-            self._proposals.own.give_again()
-            self._machine.leader_reached()
-            self._wake()
-
-    def closed(self, raft_id: int) -> None:
-        """The member closed its connection. If it led, its process has ended, most often: somebody else has to lead."""
-        node = self._node
-        if node is None or self._failed or raft_id != node.leader:
-            return
-        self._events.leader_disconnected()
-        self._replace_leader(node)
-        self._guarded(self._look_at_leader, node)  # the same leader may be back within this turn, over a new connection
-        self._wake()
-
-    def unreachable(self, raft_id: int) -> None:
-        """What was sent to the member last may be lost."""
-        if self._node and not self._failed:
-            self._node.unreachable(raft_id)
-
-    def welcome(self, number: int) -> Welcome | None:
-        """What a blank member of this number is told; None if it is none of the cell, as far as is known here."""
-        raft_id = self.roster.raft_id(number)
-        if raft_id is None:
-            return None
-        founding = self._cell.founding_roster
-        return Welcome(
-            bytes.fromhex(self.directory.meta.cell),
-            raft_id,
-            raft_id in founding.members,
-            founding.encode(),
-            self._addresses,
-        )
-
-    def wants_snapshot(self, message: InstallSnapshot) -> bool:
-        """Whether a state would be of use: not if it is old, or while another one is put in place."""
-        node = self._node
-        if node is None or self._failed or self._arrival:
-            return False
-        if message.term >= node.term and message.snapshot.index > node.committed_index:
-            return True
-        self._guarded(node.step, message)  # whose answer tells the leader what is here already
-        self._wake()
-        return False
-
-    def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
-        """A state is there. The core decides if it takes the place of this member's."""
-        if not self.wants_snapshot(message):
-            return
-        self._arrival = Arrival(message.snapshot, path)
-        self._guarded(self._running.step, message)
-        self._turn()
-        if not self._write_queue.holds_snapshot:
-            self._arrival = None
-
-    def snapshot_progressed(self, raft_id: int) -> None:
-        """The member took a part of the snapshot that is streamed to it."""
-        if self._node and not self._failed:
-            self._node.snapshot_progressed(raft_id)
-
-    def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        """The stream of a snapshot to the member ended."""
-        self._snapshot_finished(raft_id, delivered)
-
-    def _outdated(self, error: BaseException) -> None:
-        self._call_soon(lambda: self._fail(error))  # not within the handshake that found it out
-
-    def added_again(self) -> None:
-        """This member's raft id was removed, and its number has a new one."""
-        if self.on_added_again and not self._closed:
-            self.on_added_again()
-
-    def abandoned(self, reason: str) -> None:
-        """The cell was given up: what this member acknowledges from now on would be known to no one."""
-        self._fail(CellAbandoned(reason))
+            self._elections.hand_over_to(self.roster.raft_id(number))

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from znoded.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.identity import new_cell_id
-from znoded.zab_raft.replica.machine import CellMachine
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
 from znoded.zab_raft.replica.recovery_records import look_for_renewal
 from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -34,26 +36,37 @@ class Recovered(NamedTuple):
     writes: list[tuple[int, int]]
 
 
-def enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, roster: Roster) -> None:
+def enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, roster: Membership) -> None:
     """Make a blank member one of a cell, durably; a crash in between leaves it blank. `roster` founds a new cell."""
     if isinstance(decision, Found):
         cell_id, raft_id = new_cell_id(), roster.raft_id(directory.meta.member) or NOBODY
         cell = CellState.founding(roster)
+        if directory.meta.level >= Level.SAFETY:
+            cell = cell.bound(founding_bindings(roster, decision))
     else:
         welcome = decision.welcome
         cell_id, raft_id = welcome.cell, welcome.raft_id
         if welcome.founding:
-            cell = CellState.founding(Roster.decode(welcome.roster))
+            cell = CellState.founding(Membership.decode(welcome.roster))
         else:
             cell = CellState.joining(welcome.members)
+        cell = cell.bound(welcome.bindings.items())
     store.write(cell.changes(), 0, 0)
     directory.enter_cell(cell_id, raft_id)
+
+
+def founding_bindings(roster: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
+    """The raft id and the incarnation of each member that took part in the founding."""
+    for raft_id, member in roster.members.items():
+        if member.number in found.incarnations:
+            yield raft_id, found.incarnations[member.number]
 
 
 def recover(
     directory: DataDirectory,
     store: Checkpoint,
-    machine: CellMachine,
+    machine: StateMachine,
+    membership: MembershipPlanner,
     segment_bytes: int,
     log_tail_bytes: int,
     options: Options,
@@ -65,10 +78,10 @@ def recover(
     with store.reading() as read_table:
         if directory.meta.standalone:
             # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
-            cell = CellState(Configuration.of([directory.identity.raft_id]), Roster(), {})
+            cell = CellState(Configuration.of([directory.identity.raft_id]), Membership(), {})
         else:
             cell = read_cell(read_table)
-            machine.found(cell.founding_roster)
+            membership.bootstrap(cell.founding_roster)
         if store.index:
             machine.load(read_table)
     recovery = read_log(directory, store)
@@ -80,7 +93,9 @@ def recover(
     log.begin(recovery.sequence + 1, state, *indexes, [payload for _, payload in tail], recovery.segments)
     directory.set_initialised()
     stored = recovery.stored(cell.configuration)
-    node = Node(directory.identity.raft_id, stored, state, random_below, options, floor)
+    standing = read_standing(directory.path, directory.meta.cell)
+    partner = standing.partner(floor) if standing else None
+    node = Node(directory.identity.raft_id, stored, state, random_below, options, floor, partner)
     return Recovered(cell, node, log, [(last_index, len(payload)) for last_index, payload in tail])
 
 

@@ -6,6 +6,7 @@ It is a table of the checkpoint like any of the state machine's, and becomes dur
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from struct import Struct
 from typing import NamedTuple
 
 from znoded.jute.primitives import (
@@ -17,9 +18,11 @@ from znoded.jute.primitives import (
     encode_ustring,
     encode_vector,
 )
+from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import LogDamaged
-from znoded.zab_raft.replica.members import Roster
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, SeedMark
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
@@ -27,6 +30,9 @@ CELL_TABLE = b"cell"
 _CONFIGURATION = b"configuration"
 _FOUNDING_ROSTER = b"founding roster"
 _ADDRESSES = b"addresses"
+_BINDINGS = b"bindings"
+_FOUNDATION = b"foundation"
+_FOUNDATION_FIELDS = Struct(f">{HISTORY_BYTES}sqQQ")
 _LONG_BYTES = 8
 _LEAST_ADDRESS_BYTES = 16
 
@@ -34,25 +40,54 @@ _LEAST_ADDRESS_BYTES = 16
 Addresses = Mapping[int, tuple[int, str]]
 
 
+class Foundation(NamedTuple):
+    """A cell began with this seed, at log index `at`, and with the raft ids up to `highest_id`."""
+
+    seed: SeedMark
+    at: int
+    highest_id: int
+
+    def encode(self) -> bytes:
+        return _FOUNDATION_FIELDS.pack(*self.seed, self.at, self.highest_id)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Foundation:
+        history, zxid, at, highest_id = _FOUNDATION_FIELDS.unpack(data)
+        return cls(SeedMark(history, zxid), at, highest_id)
+
+
 class CellState(NamedTuple):
     """The configuration at the checkpoint's index, and the members with which the cell was founded.
 
     A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
+    `bindings` is raft id -> incarnation, and only grows. It and `foundation` need feature level 4.
     """
 
     configuration: Configuration
-    founding_roster: Roster
+    founding_roster: Membership
     addresses: Addresses
+    bindings: Mapping[int, bytes] = NO_INCARNATIONS
+    foundation: Foundation | None = None
 
     @classmethod
-    def founding(cls, roster: Roster) -> CellState:
+    def founding(cls, roster: Membership) -> CellState:
         """How a cell with these members begins."""
         return cls(roster.configuration, roster, {})
 
     @classmethod
     def joining(cls, addresses: Addresses) -> CellState:
         """How a member begins that joins later."""
-        return cls(Configuration(), Roster(), addresses)
+        return cls(Configuration(), Membership(), addresses)
+
+    def bound(self, bindings: Iterable[tuple[int, bytes]]) -> CellState:
+        """The state with these bindings too. An id that has one keeps it."""
+        return self._replace(bindings={**dict(bindings), **self.bindings})
+
+    def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
+        """Whether a member that was listed at the founding has a seed with more than the cell began with."""
+        if self.foundation is None:
+            return raft_id in self.founding_roster.members
+        return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)
 
     def changes(self) -> Changes:
         """What puts it into a checkpoint."""
@@ -61,6 +96,8 @@ class CellState(NamedTuple):
                 _CONFIGURATION: encode_configuration(self.configuration),
                 _FOUNDING_ROSTER: self.founding_roster.encode(),
                 _ADDRESSES: encode_vector(sorted(self.addresses.items()), _encode_address),
+                _BINDINGS: encode_bindings(self.bindings.items()) if self.bindings else None,
+                _FOUNDATION: self.foundation.encode() if self.foundation else None,
             }
         }
 
@@ -72,8 +109,10 @@ class CellState(NamedTuple):
             return None
         return cls(
             decode_configuration(stored[_CONFIGURATION]),
-            Roster.decode(stored[_FOUNDING_ROSTER]),
+            Membership.decode(stored[_FOUNDING_ROSTER]),
             dict(Reader(stored[_ADDRESSES]).vector(_read_address, _LEAST_ADDRESS_BYTES) or ()),
+            dict(read_bindings(Reader(stored[_BINDINGS]))) if _BINDINGS in stored else {},
+            Foundation.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
         )
 
 

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.replica.machine import CellMachine
+from znoded.zab_raft.replica.machine import LeaderListener, StateMachine
 from znoded.zab_raft.replica.proposals import Proposals
 
 _log = Logger()
@@ -19,10 +19,11 @@ _log = Logger()
 class Upgrade:
     """The feature level of one member's leaderships."""
 
-    def __init__(self, peers: Peers, machine: CellMachine, proposals: Proposals) -> None:
+    def __init__(self, peers: Peers, machine: StateMachine, leader: LeaderListener, proposals: Proposals) -> None:
         """Raises OSError."""
         self._peers = peers
         self._machine = machine
+        self._leader = leader
         self._proposals = proposals
         self._proposed_level = 0
         self._has_failed = False
@@ -38,7 +39,7 @@ class Upgrade:
         self._require_common_level(node)
         if self._peers.levels.required > self._proposed_level:
             self._proposed_level = self._peers.levels.required
-            self._proposals.add_first([self._machine.new_term()])
+            self._proposals.add_first([self._leader.new_term()])
 
     def _require_common_level(self, node: Node) -> None:
         levels = self._peers.levels

@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred, succeed
 
-from znoded.zab_raft.storage.log_thread import Reactor, call_soon_of
+from znoded.net.call_soon import call_soon_of
+from znoded.net.reactor_types import Reactor
 
 
 class Waiters:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 
-from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.errors import BackupExists
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import DIRECTORY_MODE
@@ -17,7 +17,7 @@ def copy_checkpoint(directory: DataDirectory, store: Checkpoint, path: str) -> N
         os.mkdir(path, DIRECTORY_MODE)
     except FileExistsError:
         # It may be of this state. But a member that was restored comes to the same zxid again with another one.
-        raise CheckpointFailed(f"{path} already exists: move it away to make a new backup") from None
+        raise BackupExists(f"{path} already exists: move it away to make a new backup") from None
     try:
         store.backup(os.path.join(path, "state"))
         directory.found_copy(path)  # the last of it, which makes it one to start on

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import itertools
 import os
@@ -19,7 +20,7 @@ from weakref import WeakSet
 import lmdb
 
 from znoded.zab_raft.errors import CheckpointDamaged, CheckpointFailed
-from znoded.zab_raft.storage.files import FILE_MODE, Files
+from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, Files
 from znoded.zab_raft.storage.increment import (
     UNFINISHED,
     Changes,
@@ -31,7 +32,14 @@ from znoded.zab_raft.storage.increment import (
     write_increment,
 )
 from znoded.zab_raft.storage.position import POSITION_KEY, POSITION_TABLE, Position
-from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE, DigestDiffers, TableDigests, checked, digest_change
+from znoded.zab_raft.storage.table_digests import (
+    DIGESTS_TABLE,
+    DigestDiffers,
+    TableDigests,
+    checked,
+    digest_change,
+    digest_of,
+)
 from znoded.zab_raft.storage.verify import CheckLoose, verify_tables
 
 ReadTable = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
@@ -52,6 +60,8 @@ INCREMENT_FILE = "increment"
 #: The directory in which a replacement of the data file is built.
 SCRATCH = "next"
 TABLES_LIMIT = 64
+#: LMDB reuses no page that an open source can see. Once the file has grown by this much, its reader is asked to let go.
+READER_GROWTH_BYTES = 16 << 20
 #: All of a value.
 WHOLE = slice(None)
 _READERS_LIMIT = 16
@@ -235,7 +245,7 @@ class Checkpoint:
         """
         with self._lock:
             try:
-                self.files.rename(os.path.join(path, DATA_FILE), os.path.join(self.path, DATA_FILE))
+                self._move_in(os.path.join(path, DATA_FILE))
                 self._is_name_durable = False
                 with self._looking:  # so that `get` never finds it closed
                     self._close()
@@ -253,6 +263,23 @@ class Checkpoint:
         """Close the environment, once an increment that is being written is stored."""
         with self._lock:
             self._close()
+
+    def _move_in(self, source: str) -> None:
+        """Replace the data file atomically, also if this directory is a volume of its own."""
+        target = os.path.join(self.path, DATA_FILE)
+        try:
+            self.files.rename(source, target)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+            scratch = os.path.join(self.path, SCRATCH)
+            try:
+                self.files.make_directory(scratch)
+                self.files.copy(source, os.path.join(scratch, DATA_FILE))
+                self.files.remove(source)
+                self.files.rename(os.path.join(scratch, DATA_FILE), target)
+            finally:
+                shutil.rmtree(scratch, ignore_errors=True)
 
     def _sync_name(self) -> None:
         if not self._is_name_durable:
@@ -362,6 +389,12 @@ class Checkpoint:
 
     def _commit(self, group: list[Portion], index: int, term: int) -> None:
         """Make the changes and the position durable in one transaction."""
+        for source in list(self._sources):
+            if (
+                source.is_open
+                and (grown_bytes := _file_bytes(self._environment) - source.file_bytes) > READER_GROWTH_BYTES
+            ):
+                source.ask_to_release(grown_bytes)
         while True:
             try:
                 puts = [(portion.table, self._table(portion.table), portion.items) for portion in group]
@@ -380,6 +413,8 @@ class Checkpoint:
 
     def _grow(self) -> None:
         """Double the map. LMDB takes the old one away, and who reads there must have ended."""
+        for source in list(self._sources):
+            source.ask_to_release(0)
         self._end_sources()
         with self._looking:
             self._environment.set_mapsize(2 * self._environment.info()["map_size"])
@@ -444,12 +479,13 @@ class Checkpoint:
     def _open(self) -> None:
         if self._environment is not None:
             return
+        with suppress(FileExistsError):  # LMDB would give it FILE_MODE, and only root could enter it
+            os.mkdir(self.path, DIRECTORY_MODE)
         self._environment = lmdb.open(
             self.path,
             map_size=FIRST_MAP_BYTES,
             max_dbs=TABLES_LIMIT,
             max_readers=_READERS_LIMIT,
-            meminit=False,
             mode=FILE_MODE,
         )
         with self._environment.begin() as transaction:
@@ -477,6 +513,9 @@ class CheckpointSource:
         self._environment = environment
         self._transaction = environment.begin()
         self._turn = threading.Lock()
+        self._release: Callable[[int], None] | None = None
+        self.path: str = environment.path()
+        self.file_bytes = _file_bytes(environment)
         stored = dict(self.read(POSITION_TABLE)).get(POSITION_KEY)
         position = Position.decode(stored)
         self.index, self.term, self.seal = position.index, position.term, position.seal
@@ -484,6 +523,17 @@ class CheckpointSource:
     @property
     def is_open(self) -> bool:
         return self._transaction is not None
+
+    def on_release_request(self, release: Callable[[int], None]) -> None:
+        """`release` is called when the source is in a writer's way, with the bytes that the file has grown by since.
+
+        It runs in the writer's thread, which waits, so it can still read the rest. It must not raise.
+        """
+        self._release = release
+
+    def ask_to_release(self, grown_bytes: int) -> None:
+        if release := self._release:
+            release(grown_bytes)
 
     def tables(self) -> list[bytes]:
         """The names of all tables."""
@@ -529,6 +579,7 @@ class CheckpointSource:
     def close(self) -> None:
         """Let go of the checkpoint; to be closed twice does no harm."""
         with self._turn:
+            self._release = None
             if self._transaction is not None:
                 self._transaction.abort()
                 self._transaction = None
@@ -537,6 +588,11 @@ class CheckpointSource:
         if self._transaction is None:
             raise CheckpointFailed("the checkpoint was closed, or grew, while it was read")
         return self._transaction
+
+
+def _file_bytes(environment: Any) -> int:
+    size_bytes: int = environment.info()["last_pgno"] * environment.stat()["psize"]
+    return size_bytes
 
 
 def _transactions(parts: Iterable[Portion], most_items: int = sys.maxsize) -> Iterator[list[Portion]]:
@@ -580,10 +636,19 @@ def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
             yield part
 
 
+def digest_as_stored(items: Sequence[tuple[bytes, bytes]]) -> int:
+    """What these items of a table would add to `Checkpoint.digest`."""
+    return digest_of([item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items])
+
+
 def _hashed(item: Item) -> Item:
     key, value = item
-    stored = None if value is None else _KEY_LENGTH.pack(len(key)) + key + value
-    return hashlib.sha256(key).digest(), stored
+    stored_key, stored = _long_item(key, value or b"")
+    return stored_key, None if value is None else stored
+
+
+def _long_item(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    return hashlib.sha256(key).digest(), _KEY_LENGTH.pack(len(key)) + key + value
 
 
 def _unhashed(stored: bytes) -> tuple[bytes, bytes]:

@@ -5,25 +5,25 @@ It also verifies the checkpoint now and then, rewrites a damaged one from memory
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any, NamedTuple, TypeVar, cast
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, inlineCallbacks, succeed
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.increment import Changes
-from znoded.zab_raft.storage.log_thread import Reactor
 from znoded.zab_raft.storage.malloc_trim import malloc_trim
 from znoded.zab_raft.storage.options import StorageOptions
 from znoded.zab_raft.storage.rebuild import compact_if_sparse, rewrite
 from znoded.zab_raft.storage.state_machine import StateMachine
+from znoded.zab_raft.storage.table_digests import state_digest
 
 T = TypeVar("T")
 
@@ -109,11 +109,20 @@ class Checkpointer:
 
         def compute(index: int) -> int | None:
             tables = self._store.digest(changes, index)
-            if tables is None:
-                return None
-            return int.from_bytes(hashlib.blake2b(b"%d %s" % (tables % (1 << 64), rest), digest_size=8).digest())
+            return None if tables is None else state_digest(tables, rest)
 
         return self.in_thread(compute, max(self._taken_index, self._store.index))
+
+    @inlineCallbacks
+    def verify(self) -> Generator[Deferred[Any], Any, bool]:
+        """Fires with whether the checkpoint was sound. A damaged one is rewritten from memory first."""
+        yield self.in_thread(self._scrub)
+        if not self._store.damage:
+            return True
+        yield self.idle
+        if self._timer.active():
+            yield self.begin()
+        return False
 
     def grown(self) -> None:
         """More was applied."""

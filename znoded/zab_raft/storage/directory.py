@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import fcntl
 import os
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum
 
 from znoded import __version__
 from znoded.feature_level import CURRENT, Level
+from znoded.volume import contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES, INCARNATION_BYTES, NO_CELL, Identity
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
@@ -33,6 +35,8 @@ STANDALONE_RAFT_ID = 1
 PID_DIGITS_MOST = 20
 #: An empty file that is there while a seed is being made.
 UNFINISHED_SEED = "unfinished-seed"
+#: An empty file in a seed that a member has started on. No copy of it has the same inode and change time.
+SEED_STAMP = "seed-stamp"
 
 
 class Origin(Enum):
@@ -58,7 +62,8 @@ class Meta:
     A member of a cluster has an `incarnation`, which is drawn with the directory (32 hexadecimal digits), and a
     `raft_id`; before it has entered its cell, `cell` is empty and `raft_id` 0. A standalone member has neither.
 
-    `seed` is set while the directory holds a state that belongs to no cell yet; any member may start on it.
+    `seed` is set while the directory holds a state that belongs to no cell yet; any member may start on it. `stamp`
+    then tells the directory that the incarnation was drawn for from a copy of it.
     """
 
     cell: str
@@ -70,6 +75,7 @@ class Meta:
     #: The feature level that a version must support to open the directory.
     level: int = Level.BASE
     seed: Origin | None = None
+    stamp: str = ""
 
     @property
     def standalone(self) -> bool:
@@ -92,6 +98,8 @@ class Meta:
             text += f"level {self.level:d}\n".encode()
         if self.seed:
             text += f"seed {self.seed.value}\n".encode()
+        if self.stamp:
+            text += f"stamp {self.stamp}\n".encode()
         return with_checksum(text)
 
     @classmethod
@@ -123,6 +131,7 @@ class Meta:
             formats[lines[1]],
             level,
             seed=Origin(value["seed"]) if "seed" in value else None,
+            stamp=value.get("stamp", ""),
         )
 
 
@@ -194,14 +203,22 @@ class DataDirectory:
 
     def enter_cell(self, cell: bytes, raft_id: int) -> None:
         """Remember for good that the member is in this cell under this id."""
-        self.set_meta(replace(self.meta, cell=cell.hex(), raft_id=raft_id, seed=None))
+        self.set_meta(replace(self.meta, cell=cell.hex(), raft_id=raft_id, seed=None, stamp=""))
+        with suppress(FileNotFoundError):
+            os.unlink(os.path.join(self.path, SEED_STAMP))
 
     def renew(self, member: int, standalone: bool, seed: Origin | None) -> None:
-        """Give a directory that is in no cluster to this member, with a new identity."""
+        """Give a directory that is in no cluster to this member, with a new identity.
+
+        A seed that only restarts keeps its incarnation: the cluster may have bound its id to that already.
+        """
         cell = os.urandom(CELL_ID_BYTES).hex() if standalone and not seed else ""
         incarnation = "" if standalone else os.urandom(INCARNATION_BYTES).hex()
+        stamp = self._stamp() if seed and not standalone else ""
+        if stamp and (stamp, member) == (self.meta.stamp, self.meta.member):
+            incarnation = self.meta.incarnation
         # No level is required yet: a cluster that it joins would adopt that, and shut its older members out.
-        self.set_meta(Meta(cell, member, self.meta.initialised, incarnation=incarnation, seed=seed))
+        self.set_meta(Meta(cell, member, self.meta.initialised, incarnation=incarnation, seed=seed, stamp=stamp))
 
     def require_level(self, level: int) -> None:
         """Keep versions that do not support this feature level from opening the directory, durably. Raises OSError."""
@@ -219,13 +236,20 @@ class DataDirectory:
     def found_copy(self, path: str) -> None:
         """Make `path`, which has a copy of the checkpoint, a seed: it must never pass for this member."""
         self.files.make_directory(path)
-        meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT)
+        meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT, stamp="")
         self.files.replace(os.path.join(path, "meta"), replace(meta, seed=Origin.RESTORE).encode())
 
     def close(self) -> None:
         """Let another process have the directory."""
         for lock in self._locks:
             os.close(lock)
+
+    def _stamp(self) -> str:
+        path = os.path.join(self.path, SEED_STAMP)
+        if not os.path.exists(path):
+            self.files.replace(path, b"")
+        status = os.stat(path)
+        return f"{status.st_ino}-{status.st_ctime_ns}"
 
     def _lock(self, directory: str) -> None:
         self._locks.append(take_lock(directory))
@@ -250,8 +274,8 @@ class DataDirectory:
         if os.path.exists(os.path.join(self.path, UNFINISHED_SEED)):
             raise DirectoryError(f"a restore or import into {self.path} was interrupted; run it again")
         for path in (self.log_path, self.state_path):
-            if os.listdir(path):
-                raise FileDamaged(f"{self.meta_path} is missing, but {path} is not empty")
+            if names := contents_of(path):
+                raise FileDamaged(f"{self.meta_path} is missing, but {path} is not empty: it has {min(names)}")
         if os.path.exists(os.path.join(self.path, LOCATION_FILE)):
             raise FileDamaged(f"{self.meta_path} is missing, but the directory has a log elsewhere")
         # The names just made have to outlive a power cut before anything inside them counts.
@@ -265,7 +289,7 @@ class DataDirectory:
         """A cluster member whose file lost its members must never become a second writable cell."""
         if standalone and not meta.standalone:
             raise DirectoryError(
-                f"{self.path} belongs to a cluster member; start it with that cluster's [cell.members] in its "
+                f"{self.path} belongs to a cluster member; start it with that cluster's [cluster.members] in its "
                 "configuration, or use another data directory"
             )
 

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from znoded.net.histogram import Histogram
+from znoded.metrics.histogram import Histogram
 from znoded.zab_raft.core.messages import Entry, HardState
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.errors import DiskFull, LogDamaged

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
+from znoded.volume import contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.files import Files
@@ -47,7 +48,7 @@ def separate_log(
     if location is None:
         if log_dir is None or os.path.realpath(log_dir) == os.path.realpath(data_path):
             return None
-        if initialised or os.listdir(os.path.join(data_path, "log")):
+        if initialised or contents_of(os.path.join(data_path, "log")):
             log.warn(
                 "{log_dir} is not used: the log is already in {data} and stays there", log_dir=log_dir, data=data_path
             )

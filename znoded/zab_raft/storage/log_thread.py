@@ -1,22 +1,16 @@
-"""The one thread that writes the log: batches in, completions out, so that the reactor never waits for a disk.
-
-Both threads want the interpreter's lock, and each time one has to wait for the other costs as much as several requests.
-So a busy reactor is not told that a batch is durable: it looks at every turn. Only when it found nothing, and may be
-asleep, the thread wakes it.
-"""
+"""The one thread that writes the log: batches in, completions out, so that the reactor never waits for a disk."""
 
 from __future__ import annotations
 
 import queue
 import threading
-from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
+from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.errors import DiskFull
 from znoded.zab_raft.storage.log import Batch, Log
 
@@ -24,21 +18,6 @@ _log = Logger()
 
 #: How long to wait at a full disk before the next segment is tried again.
 RETRY_INTERVAL_S = 1.0
-
-
-class Reactor(Protocol):
-    """The part of a Twisted reactor that a replica needs."""
-
-    def seconds(self) -> float: ...
-
-    def callLater(self, delay: float, callable: Callable[..., Any], *args: object, **kwargs: object) -> Any: ...
-
-    def callFromThread(self, callable: Callable[..., Any], *args: object, **kwargs: object) -> Any: ...
-
-
-def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:
-    """A function that has its argument called in the reactor's next turn: its `call_soon` if any, else a timer."""
-    return getattr(reactor, "call_soon", partial(reactor.callLater, 0))
 
 
 class LogThread:
@@ -59,17 +38,12 @@ class LogThread:
         on_fatal: Callable[[BaseException], None],
     ) -> None:
         self._log = log
-        self._call_soon = call_soon_of(reactor)
         self._call_in_reactor = reactor.callFromThread
         self._on_synced = on_synced
         self._on_writable = on_writable
         self._on_fatal = on_fatal
         self._queue: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
-        self._under_way = 0  # batches appended and not reported
-        self._durable: deque[Batch] = deque()  # batches not reported yet
-        self._looks_again = False
         self._forgettable = 0
-        self._may_sleep = False  # the reactor found nothing, and has to be woken
         self._stopping = threading.Event()
         self._writable = True
         self._abandoned = False
@@ -82,9 +56,7 @@ class LogThread:
 
     def append(self, batch: Batch) -> None:
         """Have the batch made durable."""
-        self._under_way += 1
         self._queue.put(partial(self._append, batch))
-        self._look_again()
 
     def forget(self, index: int) -> None:
         """Have the segments removed that hold nothing behind `index`."""
@@ -97,25 +69,6 @@ class LogThread:
         self._queue.put(None)
         return self._stopped
 
-    def _look_again(self) -> None:
-        if not self._looks_again:
-            self._looks_again = True
-            self._call_soon(self._look)
-
-    def _look(self) -> None:
-        """Report what is durable, in the reactor's thread; look again at its next turn, or be woken."""
-        self._looks_again = self._may_sleep = False
-        if not self._durable:
-            self._may_sleep = self._under_way > 0
-            if not self._durable:  # looked at once more: the thread may have been done just before
-                return
-        # Not what becomes durable meanwhile: the sockets are read first, so that the disk has its next batch.
-        for _ in range(len(self._durable)):
-            self._under_way -= 1
-            self._on_synced(self._durable.popleft())
-        if self._under_way:
-            self._look_again()
-
     def _run(self) -> None:
         try:
             self._prepare()
@@ -123,17 +76,9 @@ class LogThread:
                 task()
             self._log.close()
         except BaseException as error:
-            self._call_in_reactor(self._failed, error)
+            self._call_in_reactor(self._on_fatal, error)
         finally:
-            self._call_in_reactor(self._ended)
-
-    def _failed(self, error: BaseException) -> None:
-        self._look()
-        self._on_fatal(error)
-
-    def _ended(self) -> None:
-        self._look()
-        self._stopped.callback(None)
+            self._call_in_reactor(self._stopped.callback, None)
 
     def _next(self) -> Callable[[], None] | None:
         """The next thing to do. While nothing else is, the next segment is made ready; at a full disk, now and then."""
@@ -154,10 +99,7 @@ class LogThread:
                 if self._stopping.wait(RETRY_INTERVAL_S):
                     self._abandoned = True  # a later batch might fit, and must not be there without this one
                     return
-        self._durable.append(batch)
-        if self._may_sleep:
-            self._may_sleep = False
-            self._call_in_reactor(self._look_again)  # not `_look`, or two looks would come before the sockets
+        self._call_in_reactor(self._on_synced, batch)
         if not self._log.has_spare:
             self._prepare()
 

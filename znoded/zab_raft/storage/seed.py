@@ -11,14 +11,15 @@ import shutil
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
+from znoded.volume import contents_of
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import UNFINISHED_SEED, Meta, Origin, take_lock
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import Changes
 
-#: What a new volume, or an operator who prepares one, puts there. So do names that begin with a dot.
-_HARMLESS = frozenset({"lost+found", "myid", "lock", "operator-token", "meta.new", UNFINISHED_SEED})
+#: What an operator who prepares a directory, or an attempt that was killed, leaves there.
+_HARMLESS = frozenset({"myid", "lock", "operator-token", "meta.new", UNFINISHED_SEED})
 _PARTS = ("state", "log")
 
 
@@ -46,7 +47,7 @@ def new_seed(path: str, origin: Origin, member: int | None = None, beside: Colle
             files.make_directory(os.path.join(path, part))
         _empty_parts(path)
         yield path
-        has_log = bool(os.listdir(os.path.join(path, "log")))
+        has_log = bool(contents_of(os.path.join(path, "log")))
         meta = Meta("", 1 if member is None else member, initialised=has_log, seed=origin)
         files.sync_directory(path)
         files.replace(os.path.join(path, "meta"), meta.encode())
@@ -77,10 +78,10 @@ def check_unused(path: str, beside: Collection[str] = ()) -> None:
         return
     if not os.path.isdir(path):
         raise DirectoryError(f"{path} is not a directory; name a new or empty one")
-    names = {name for name in os.listdir(path) if not name.startswith(".")} - _HARMLESS - set(beside)
+    names = contents_of(path) - _HARMLESS - set(beside)
     is_unfinished = os.path.exists(os.path.join(path, UNFINISHED_SEED))
     for part in names.intersection(_PARTS):
-        if os.path.isdir(os.path.join(path, part)) and (is_unfinished or not os.listdir(os.path.join(path, part))):
+        if os.path.isdir(os.path.join(path, part)) and (is_unfinished or not contents_of(os.path.join(path, part))):
             names.remove(part)
     if names:
         raise DirectoryError(f"{path} is not empty: it has {', '.join(sorted(names)[:5])}; name a new or empty one")
@@ -113,11 +114,14 @@ def _write_myid(path: str, member: int, files: Files) -> None:
         raise DirectoryError(f"{myid} says {found!r}, not {member}; correct the file or the member number")
 
 
+def _files_of_parts(path: str) -> list[str]:
+    folders = [folder for part in _PARTS if os.path.exists(folder := os.path.join(path, part))]
+    return [os.path.join(folder, name) for folder in folders for name in contents_of(folder)]
+
+
 def _empty_parts(path: str) -> None:
-    for part in _PARTS:
-        with suppress(FileNotFoundError):
-            for entry in os.scandir(os.path.join(path, part)):
-                os.unlink(entry.path)
+    for file in _files_of_parts(path):
+        os.unlink(file)
 
 
 def _undo(path: str, names_before: Collection[str]) -> None:
@@ -137,6 +141,6 @@ def _hand_over(path: str, names_before: Collection[str]) -> None:
     if os.geteuid() != 0 or owner.st_uid == 0:
         return
     made = [os.path.join(path, name) for name in set(os.listdir(path)).difference(names_before)]
-    made += [entry.path for part in _PARTS for entry in os.scandir(os.path.join(path, part))]
+    made += _files_of_parts(path)
     for each in made:
         os.chown(each, owner.st_uid, owner.st_gid, follow_symlinks=False)

@@ -7,6 +7,7 @@ The digests are a table too; the digest of that one, the seal, lies with the pos
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from struct import Struct
@@ -31,6 +32,11 @@ class DigestDiffers(Exception):
 def digest_of(items: Sequence[tuple[bytes, bytes]]) -> int:
     """What these items add to the digest of their table. All of it runs at C speed, since a start waits for it."""
     return sum(map(crc32c, map(b"".join, items)))
+
+
+def state_digest(tables_sum: int, rest: bytes) -> int:
+    """The 64 bits that processes compare: of the sum of some tables' digests, and of the state beside those."""
+    return int.from_bytes(hashlib.blake2b(b"%d %s" % (tables_sum % _WRAP, rest), digest_size=8).digest())
 
 
 def digest_change(transaction: Any, handle: Any | None, items: Sequence[Item]) -> int:

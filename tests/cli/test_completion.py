@@ -1,0 +1,16 @@
+"""Completion in bash. tests/interop has the other shells."""
+
+import pytest
+
+from tests.cli.shells import check_completion
+from znoded.cli.completion import safe_to_offer
+
+
+@pytest.mark.slow
+def test_a_completed_name_is_one_inert_argument(znoded_server, tmp_path):
+    check_completion("bash", znoded_server.hosts, tmp_path)
+
+
+def test_a_shell_that_does_not_quote_gets_only_plain_names(monkeypatch):
+    monkeypatch.setenv("_ZNODED_COMPLETE", "powershell_complete")
+    assert safe_to_offer(["/a;b", "/a$(b)", "/a\u202eb", "/a-b"]) == ["/a-b"]

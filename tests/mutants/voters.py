@@ -1,0 +1,33 @@
+"""The guards of who may vote, who may start a cluster, and who may be repaired."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = [
+    Mutant("any-directory-gets-a-bound-id", "replica/bindings.py", "cell.bindings[raft_id] == other.incarnation", "1"),
+    Mutant("voters-id-is-free", "replica/bindings.py", "configuration.learners:", "configuration.members:"),
+    Mutant("upgrade-records-nobody", "replica/bindings.py", " **self._peers.incarnations.known,", ""),
+    Mutant("founders-are-not-bound", "replica/start.py", "if member.number in found.incarnations:", "if False:"),
+    Mutant("bindings-are-not-stored", "replica/state.py", "if self.bindings else None", "if False else None"),
+    Mutant(
+        "gate-ignores-bindings",
+        "replica/membership_tracker.py",
+        "self._peers.incarnations.bind(self.cell.bindings)",
+        "pass",
+    ),
+    Mutant("late-seed-is-set-aside", "replica/bindings.py", "if seed and cell.would_lose(raft_id, seed):", "if False:"),
+    Mutant("histories-are-ranked", "peers/bootstrap.py", "len(histories) > 1 or ", ""),
+    Mutant("copies-that-ran-are-ranked", "peers/bootstrap.py", " if seed.was_standalone}", " if False}"),
+    Mutant("removed-member-founds", "peers/bootstrap.py", "    if table.was_member:", "    if False:"),
+    Mutant("removed-member-runs-standalone", "replica/bootstrap.py", "if standalone and has_been", "if 0 and has_been"),
+    Mutant("given-up-is-forgotten", "replica/repair.py", "LostTail | CellAbandoned", "LostTail"),
+    Mutant("successor-is-not-recognised", "peers/identity.py", "cell.startswith(_predecessor_mark(of))", "False"),
+    Mutant("removed-member-gives-the-cluster-up", "peers/gate.py", "if not was_removed and (", "if ("),
+    Mutant("repair-goes-by-the-file", "replica/repair.py", "if standing := read_st", "if standing := 0 and read_st"),
+    Mutant("standing-goes-back", "membership/standing.py", "node.applied_index < stored.at", "False"),
+    Mutant("two-voters-wait-for-each-other", "replica/start.py", "floor, partner)", "floor, None)"),
+    Mutant("partner-needs-no-log", "core/raft.py", "min(self.floor, self._partner.committed)", "LogEnd()"),
+    Mutant("anybody-is-the-partner", "core/raft.py", " and self._partner.member == candidate", ""),
+    Mutant("partner-outlasts-its-term", "membership/standing.py", " or floor > LogEnd(self.pair_term + 1, 0)", ""),
+]

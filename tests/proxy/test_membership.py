@@ -1,0 +1,137 @@
+"""A proxy while the members of its cluster change."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.server.harness import Client, create
+from znoded.cli.cluster_view import ProxyView
+from znoded.cli.status import _print_proxies
+from znoded.jute.primitives import JuteError, Reader
+from znoded.proxy.feed import wire
+from znoded.tree.proposals import new_roster
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member, Role
+
+A, B, C, D, TUNNEL = "a:1", "b:1", "c:1", "d:1", "tunnel:1"
+SINGLE = "it has a single upstream left"
+
+
+def set_members(net, server, *addresses):
+    """One server answers for all of them."""
+    roster = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
+    state = server.member.state
+    state.config = replace(state.config, cell=replace(state.config.cell, members=roster.by_number))
+    server.member.backend.propose([new_roster(0, roster.encode(), roster.text.encode())])
+    net.wait(1.5)
+
+
+def cluster(net, *addresses):
+    server = net.server(*addresses, TUNNEL)
+    set_members(net, server, *addresses)
+    return server
+
+
+def stop(net, proxy, *addresses):
+    for address in addresses:
+        del net.listening[address]
+    net.pipe_of(proxy).lose()
+    net.wait(1)
+
+
+def warnings_at(server):
+    return [each.warning for each in server.member.feed.proxies()]
+
+
+@pytest.mark.parametrize("upstream", [[A, B], [A], [TUNNEL]])
+def test_a_client_stays_connected_while_all_members_are_replaced(net, upstream):
+    server = cluster(net, A, B)
+    proxy = net.proxy(*upstream)
+    client = proxy.client()
+    net.listening |= {C: server.member, D: server.member}
+    set_members(net, server, A, B, C, D)
+    set_members(net, server, C, D)
+    stop(net, proxy, A, B, TUNNEL)
+    assert proxy.ask(client, create(1, b"/a")) == [(1, 0)]
+    assert proxy.member.backend.addresses.all == [*upstream, C, D]
+    assert "proxy.upstream has 0 of the 2 peer addresses" in warnings_at(server)[0]
+
+
+def test_a_proxy_that_lists_one_member_fails_over_to_another(net):
+    cluster(net, A, B, C)
+    proxy = net.proxy(A)
+    stop(net, proxy, A)
+    assert (proxy.member.backend.address, proxy.member.backend.fault) == (B, "")
+
+
+def test_a_tunnel_is_not_bypassed_while_the_members_stay(net):
+    server = cluster(net, A, B, C)
+    proxy = net.proxy(TUNNEL)
+    assert warnings_at(server) == [SINGLE]
+    stop(net, proxy, TUNNEL)
+    assert not proxy.member.backend.address
+
+
+def test_a_proxy_below_a_proxy_keeps_to_it(net):
+    server = cluster(net, A, B)
+    net.proxy(A, B, at="proxy:1")
+    lower = net.proxy("proxy:1")
+    set_members(net, server, A, B, C)
+    assert lower.member.backend.addresses.all == ["proxy:1"]
+
+
+def test_the_warning_comes_with_the_last_member_and_goes_with_a_new_one(net, capsys):
+    server = cluster(net, A, B)
+    net.proxy(A, B)
+    assert warnings_at(server) == [""]
+    set_members(net, server, A)
+    assert warnings_at(server) == [SINGLE]
+    _print_proxies([ProxyView("edge", "host:1", "member 1", 0, 0, "0.4.0", SINGLE)])
+    assert f"proxy edge: {SINGLE}" in capsys.readouterr().out
+    set_members(net, server, A, B)
+    assert warnings_at(server) == [""]
+
+
+def test_the_proxy_of_a_standalone_server_has_no_warning(net):
+    server = net.server(A)
+    net.proxy(A)
+    assert warnings_at(server) == [""]
+
+
+def test_learned_addresses_do_not_lead_into_another_cluster(net):
+    cluster(net, A, B, C)
+    proxy = net.proxy(A)
+    net.server(B, C, cluster_id="22" * 16)
+    stop(net, proxy, A)
+    net.wait(2)
+    assert "it belongs to cluster 2222" in proxy.member.backend.fault
+
+
+def test_after_a_recovery_a_proxy_waits_and_a_restarted_one_follows(net):
+    cluster(net, A, B, C)
+    proxy = net.proxy(A, B, C)
+    net.server(C, cluster_id="22" * 16)
+    stop(net, proxy, A, B)
+    assert "or it is restarted" in proxy.member.backend.fault
+    restarted = net.proxy(A, B, C)
+    assert restarted.ask(restarted.client(), create(1, b"/a")) == [(1, 0)]
+
+
+def test_a_resume_is_sent_elsewhere_while_the_only_member_in_reach_has_a_full_disk(net):
+    server = cluster(net, A)
+    proxy = net.proxy(A)
+    client = proxy.client()
+    for has_room in False, True:
+        server.member.backend.writable = has_room
+        net.wait(0.5)
+        again = Client(proxy, "127.0.0.1")
+        again.shake(client.session_id, client.password)
+        net.settle()
+        assert again.established() if has_room else again.is_closed
+
+
+def test_a_welcome_may_lack_the_members_but_not_have_others():
+    old = b'{"cluster": "11", "oldest_index": 1, "writable": true, "settings": {}'
+    assert not wire.decode_welcome(Reader(old + b"}")).members
+    with pytest.raises(JuteError):
+        wire.decode_welcome(Reader(old + b', "members": ["x"]}'))

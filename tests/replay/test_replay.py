@@ -1,0 +1,34 @@
+"""Processes with different hash seeds, settings, batches and restarts make the same of a log."""
+
+from collections import Counter
+
+import pytest
+
+from tests.replay.compare import LOG_LENGTH, differences
+from tests.replay.generator import Generator
+from znoded.jute.ops import Op
+from znoded.tree.migration.commands import BARRIER, NOTE
+from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
+
+SEEDS = range(30)
+WITHOUT_EFFECT = {Op.RECONFIG, Op.SYNC, BARRIER, NOTE}
+
+
+@pytest.fixture(scope="module")
+def generators():
+    made = {seed: Generator(seed) for seed in SEEDS}
+    for generator in made.values():
+        generator.generate(LOG_LENGTH)
+    return made
+
+
+def test_state_replies_and_events_depend_on_the_log_alone(generators):
+    assert differences({seed: generator.log for seed, generator in generators.items()}) == []
+
+
+def test_every_kind_of_command_is_in_the_logs_and_takes_effect(generators):
+    effective = Counter()
+    for generator in generators.values():
+        effective.update(generator.effective)
+    assert set(effective) == {*CLIENT_OPS, *INTERNAL_OPS}
+    assert {op for op, count in effective.items() if not count} <= WITHOUT_EFFECT

@@ -1,0 +1,90 @@
+"""What a member measures of its clients."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.jute.factory import i4, request, string
+from tests.server.harness import House, create, get_children, get_data, ping, set_data
+from tests.server.test_cell_member import FollowersHouse
+from znoded.jute.ops import Op
+from znoded.metrics.metric import monitor_values
+from znoded.server import delivery
+
+
+def monitor(house: House) -> dict[str, int | float | str]:
+    return monitor_values(house.member.words.server.metrics())
+
+
+def test_mntr_has_the_keys_that_collectors_read() -> None:
+    assert monitor(House()).keys() >= {
+        "version", "server_state", "avg_latency", "max_latency", "min_latency", "packets_received", "packets_sent",
+        "num_alive_connections", "outstanding_requests", "uptime", "znode_count", "watch_count", "ephemerals_count",
+        "approximate_data_size", "global_sessions", "local_sessions", "open_file_descriptor_count",
+        "max_file_descriptor_count", "connection_drop_probability", "auth_failed_count", "p99_readlatency",
+    }  # fmt: skip
+
+
+def test_reads_and_writes_are_timed_and_pings_are_not() -> None:
+    house = House()
+    client = house.client()
+    client.send(get_data(1, b"/"), get_children(2, b"/"), get_data(3, b"/none"), ping(), create(4, b"/a"))
+    house.replica.commit()
+    assert (monitor(house)["cnt_readlatency"], monitor(house)["cnt_updatelatency"]) == (3, 1)
+
+
+def test_a_read_s_latency_includes_its_wait_for_the_leader() -> None:
+    house = FollowersHouse()
+    client = house.client()
+    house.replica.confirms = None
+    client.send(get_data(1, b"/"))
+    house.clock.advance(0.25)
+    house.replica.asked[0](True)
+    assert client.replies() == [(1, 0)]
+    assert house.member.stats.reads.min_s >= 0.25
+
+
+def test_watches_count_until_they_fire_and_their_delay_begins_at_the_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    house = House()
+    first, second = house.client(), house.client()
+    for client in (first, second):
+        client.send(get_data(1, b"/", watch=True), get_children(2, b"/", watch=True))
+    assert monitor(house)["watch_count"] == 4
+    first.send(create(3, b"/a"))
+    later_ms = delivery.wall_ms() + 3_000
+    monkeypatch.setattr(delivery, "wall_ms", lambda: later_ms)
+    house.replica.commit()
+    delays = house.member.stats.watch_delays
+    assert (monitor(house)["watch_count"], delays.count, delays.min_s >= 3) == (2, 2, True)
+    second.send(get_children(3, b"/", watch=True))
+    second.drop()
+    assert monitor(house)["watch_count"] == 1
+
+
+def auth(scheme: bytes, secret: bytes) -> bytes:
+    return request(-4, Op.AUTH, i4(0), string(scheme), string(secret))
+
+
+@pytest.mark.parametrize(
+    ("names", "given", "result"), [([], b"any", "skip"), (["a", "b"], b"", "skip"), (["a", "b"], b"b", "success")]
+)
+def test_the_scheme_ensemble_lets_a_client_of_this_ensemble_in(names: list[str], given: bytes, result: str) -> None:
+    house = House(**{"auth.ensemble_names": names})
+    client = house.client()
+    client.send(auth(b"ensemble", given))
+    assert (client.replies(), len(client.connection.identities)) == ([(-4, 0)], 1)
+    assert monitor(house)[f"ensemble_auth_{result}"] == 1
+
+
+def test_a_client_of_another_ensemble_is_disconnected_without_an_error_and_writes_nothing() -> None:
+    house = House(**{"auth.ensemble_names": ["a"]})
+    client = house.client()
+    client.send(auth(b"ensemble", b"\xff"), set_data(1, b"/"))
+    assert (client.replies(), client.is_closed, house.replica.collected) == ([], True, [])
+    assert (monitor(house)["ensemble_auth_fail"], monitor(house)["auth_failed_count"]) == (1, 0)
+
+
+def test_failed_authentications_are_counted() -> None:
+    house = House()
+    house.client().send(auth(b"unknown", b""))
+    assert monitor(house)["auth_failed_count"] == 1

@@ -1,0 +1,133 @@
+"""Who is let in, and how a blank member finds its cluster: the product's own `Peers`, on connections in memory.
+
+Its gate, handshakes and bootstrap rounds are real. Links and snapshot streams are those of `network.py`, which asks
+here before it opens one.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.address import IPv4Address
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.error import ConnectionRefusedError, TimeoutError
+from twisted.python.failure import Failure
+
+from tests.simulation.config import number_at
+from tests.simulation.world import Process
+from znoded.zab_raft.peers.acceptor import Incoming
+from znoded.zab_raft.peers.dialler import CONNECT_TIMEOUT_S
+from znoded.zab_raft.peers.handshake import Hello, Purpose, Refused
+from znoded.zab_raft.peers.peers import Peers
+
+if TYPE_CHECKING:
+    from tests.simulation.network import Network
+
+#: Has a process do something, after all that was posted before.
+Post = Callable[[Process, Callable[[], None]], None]
+
+
+class End:
+    """The transport at one end of a connection."""
+
+    def __init__(self, process: Process, protocol: Any, post: Post) -> None:
+        self.other: End
+        self._process = process
+        self._protocol = protocol
+        self._post = post
+        self._is_closed = False
+
+    def getPeer(self) -> IPv4Address:
+        return IPv4Address("TCP", "127.0.0.1", 50_000)
+
+    def registerProducer(self, producer: object, streaming: bool) -> None: ...
+
+    def unregisterProducer(self) -> None: ...
+
+    def write(self, data: bytes) -> None:
+        self._post(self.other._process, partial(self.other._take, data))
+
+    def loseConnection(self) -> None:
+        for end in (self, self.other):
+            self._post(end._process, end._lose)
+
+    abortConnection = loseConnection
+
+    def _take(self, data: bytes) -> None:
+        if not self._is_closed and not self._protocol.closing:
+            self._protocol.dataReceived(data)
+
+    def _lose(self) -> None:
+        if not self._is_closed:
+            self._is_closed = True
+            self._protocol.connectionLost()
+
+
+class Admission(Peers):
+    """The `Peers` of one process, without links."""
+
+    def __init__(self, network: Network, process: Process, *arguments: Any, **named: Any) -> None:
+        chance = network.world.chance
+        super().__init__(*arguments, **named, random_bytes=chance.randbytes, connect=self._connect)
+        self._random = chance.random
+        self._network = network
+        self._process = process
+        #: The steps that are left of a handshake that takes no time.
+        self._at_once: deque[tuple[Process, Callable[[], None]]] | None = None
+
+    def shakes_hands(self, raft_id: int, number: int, purpose: Purpose = Purpose.FRAMES) -> bool:
+        """Dial a member that is in reach: whether each accepts the other. It takes no time; neither may be paused."""
+        opened = []
+
+        def dial() -> None:
+            dialled = self._dialler.dial(purpose, raft_id, number, f"127.0.0.1:{2000 + number}")
+            dialled.addCallbacks(lambda connection: opened.append(connection.close()), self._refused)
+
+        self._at_once = steps = deque([(self._process, dial)])
+        while steps:
+            process, step = steps.popleft()
+            process.run(step)
+        self._at_once = None
+        return bool(opened)
+
+    def accepted(self, connection: Incoming, hello: Hello) -> None:
+        if hello.purpose is Purpose.ENTER:
+            super().accepted(connection, hello)
+
+    def _add_link(self, *_: object) -> None:
+        """`WorldPeers` has the links."""
+
+    def _refused(self, failure: Failure) -> None:
+        failure.trap(Refused)
+        self._network.world.note(f"{self.identity.number} is refused: {failure.getErrorMessage()[:100]}")
+
+    def _connect(self, address: str, factory: Any) -> Deferred[Any]:
+        network, number = self._network, number_at(address)
+        if not network.can_dial(self.identity.number, number):
+            never: Deferred[Any] = Deferred()
+            self._process.at(CONNECT_TIMEOUT_S, lambda: never.called or never.errback(TimeoutError()), "times out")
+            return never
+        if number not in network.ends:
+            return fail(ConnectionRefusedError())
+        other, steps = network.ends[number].admission, self._at_once
+        post: Post = partial(self._post_later, number, network.delay_s())
+        if steps is not None:
+            post = lambda process, call: steps.append((process, call))  # noqa: E731
+        dialled, incoming = factory.buildProtocol(None), other.acceptor.buildProtocol(None)
+        near, far = End(self._process, dialled, post), End(other._process, incoming, post)
+        near.other, far.other = far, near
+        post(other._process, partial(incoming.makeConnection, far))
+        dialled.makeConnection(near)
+        return succeed(dialled)
+
+    def _post_later(self, number: int, delay_s: float, process: Process, call: Callable[[], None]) -> None:
+        self._network.world.at(delay_s, "asks", partial(self._arrive, number, process, call))
+
+    def _arrive(self, number: int, process: Process, call: Callable[[], None]) -> None:
+        if self._network.is_cut(self.identity.number, number):
+            self._post_later(number, CONNECT_TIMEOUT_S, process, call)
+        else:
+            process.run(call)

@@ -1,0 +1,164 @@
+"""The clusters of one run. Each growth, restore and recovery gives one up and bootstraps the next.
+
+O1  one cluster is writable: none begins unless the operator asks for it, and none that was given up has a leader
+O2  a new cluster has the data that the operator chose: all of a standalone server, a backup or a survivor
+O3  its zxids, and so its fencing tokens, are above all that were given out before
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from tests.simulation.reference import ObservedTree, State
+from tests.zab_raft.core.history import History, require
+from tests.zab_raft.core.simulated_member import Disk as Durable
+from znoded.member.offline_tree import OfflineTree
+from znoded.tree.tree import Applied, Tree
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.core.messages import EntryKind, Snapshot
+from znoded.zab_raft.core.node import Node
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+
+
+class Voter:
+    """One raft id: what is durable of it, and the core that runs with it; what `History` takes for a member."""
+
+    def __init__(self, raft_id: int) -> None:
+        self.id = raft_id
+        self.disk = Durable(Snapshot(0, 0, Configuration()))
+        self.process = 0
+        self.node: Node | None = None
+        #: The highest index that any of its processes applied.
+        self.applied_index = 0
+
+    @property
+    def alive(self) -> Node:
+        assert self.node is not None
+        return self.node
+
+
+class Voters(dict[int, Voter]):
+    """All raft ids there ever were."""
+
+    def __missing__(self, raft_id: int) -> Voter:
+        self[raft_id] = voter = Voter(raft_id)
+        return voter
+
+
+class Cluster:
+    """One cluster id, with the history of its Raft group."""
+
+    def __init__(self, id: str) -> None:
+        self.id = id
+        self.voters = Voters()
+        self.history = History(cast(Any, SimpleNamespace(members=self.voters)))
+        self.is_given_up = False
+        #: The disk of a member was wiped.
+        self.has_lost_disk = False
+
+    def configurations_since(self, index: int) -> list[Configuration]:
+        """Those that were in force at this log index or later, in order."""
+        known = sorted(self.history.configurations.items())
+        return [each for _, each in known[max(0, sum(at <= index for at, _ in known) - 1) :]]
+
+
+class Source(NamedTuple):
+    """What the operator wants the next cluster to begin from: the backup with `zxid`, or all that `machine` has."""
+
+    kind: str
+    machine: Machine | None = None
+    zxid: int = 0
+
+
+class ObservedOfflineTree(OfflineTree):
+    """Tells what it applies, and when a cluster begins from it."""
+
+    def __init__(self, clusters: Clusters, machine: Machine) -> None:
+        super().__init__()
+        self._clusters, self._machine = clusters, machine
+        self.tree.__class__ = ObservedTree
+        cast(ObservedTree, self.tree).observe = clusters.observer_for(machine)
+
+    def begin_cell(self, *arguments: Any) -> None:
+        source = self._clusters.check_source(self._machine, self.tree)
+        self.tree.events.clear()
+        super().begin_cell(*arguments)
+        self._clusters.bootstrapped(source, self.tree)
+
+
+class Clusters:
+    """Checks O1 to O3."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._by_id: dict[str, Cluster] = {}
+        self._may_begin = True
+        #: None while the next one has yet to start.
+        self.current: Cluster | None = None
+        self.wanted: Source | None = None
+
+    def replace_by(self, source: Source | None) -> None:
+        """The operator has stopped all members, and gives their cluster up."""
+        if self.current is not None:
+            self.current.is_given_up = True
+        self.current, self.wanted = None, source
+
+    def of(self, machine: Machine) -> Cluster:
+        """The cluster that this machine's member starts in."""
+        id = machine.replica.cluster_id
+        if id not in self._by_id:
+            require(self._may_begin, "O1", f"member {machine.number} begins a second cluster")
+            self._may_begin = False
+            self.current = self._by_id[id] = Cluster(id)
+        return self._by_id[id]
+
+    def observer_for(self, machine: Machine) -> Callable[[Tree, int, bytes, Applied], None]:
+        """For the log of a stopped member. A standalone server's is committed; a survivor's may end otherwise."""
+        reference = self._simulation.reference
+        if self.wanted == Source("growth", machine):
+            return reference.applied
+        is_known = self.wanted == Source("recovery", machine)
+
+        def compare(tree: Tree, zxid: int, command: bytes, result: Applied) -> None:
+            nonlocal is_known
+            is_known = is_known and zxid in reference.steps and reference.steps[zxid].command == command
+            if is_known:
+                reference.applied(tree, zxid, command, result)
+
+        return compare
+
+    def check_source(self, machine: Machine, tree: Tree) -> Source:
+        """A cluster is about to begin from this tree."""
+        source, reference = self.wanted, self._simulation.reference
+        text = f"member {machine.number} bootstraps a cluster from zxid {tree.zxid}"
+        require(source is not None, "O1", f"{text}, unasked")
+        assert source is not None
+        if source.machine is None:
+            require(tree.zxid == source.zxid, "O2", f"{text}, and the newest backup has {source.zxid}")
+        else:
+            require(machine is source.machine, "O2", f"{text}, and the data is at member {source.machine.number}")
+            entries = machine.last_voter.disk.entries
+            last = max((each.index for each in entries if each.kind is EntryKind.COMMAND and each.data), default=0)
+            require(not last or tree.zxid >= tree.base + last, "O2", f"{text}, and its log went on to index {last}")
+        if source.kind == "growth":
+            require(tree.zxid == reference.last, "O2", f"{text}, and zxid {reference.last} was committed")
+        if source.kind != "recovery" and tree.zxid:
+            reference.same_state(tree, tree.zxid)
+        return source
+
+    def bootstrapped(self, source: Source, tree: Tree) -> None:
+        simulation = self._simulation
+        last = simulation.reference.last
+        simulation.world.note(f"{source.kind}: a cluster begins at zxid {tree.zxid}")
+        require(tree.zxid > last, "O3", f"a cluster begins at zxid {tree.zxid}, and {last} was given out")
+        self.wanted, self._may_begin = None, True
+        simulation.reached[source.kind] += 1
+        before = simulation.reference.steps[last].state if last else State.of(tree)
+        simulation.reference.bootstrapped(tree, is_after_loss=source.kind != "growth")
+        if source.kind != "growth":
+            simulation.history_lost(before, State.of(tree))

@@ -1,0 +1,96 @@
+"""X9: a connected client has a live session, so two holders of a lock are never both connected.
+
+Another client can get the lock as soon as the expiry of the holder's session is applied anywhere. By then every server
+that runs has closed the holder's connection, or the holder has given it up. A server that was paused sends it nothing
+more. For keep-alives of the native API, X8 says the same.
+"""
+
+from __future__ import annotations
+
+import random
+from typing import TYPE_CHECKING
+
+from tests.simulation import calls
+from tests.simulation.client import REGISTERS, Client
+from tests.simulation.reference import Step
+from tests.zab_raft.core.history import require
+from znoded.jute.ops import CreateFlags, Op
+from znoded.tree.commands import EXPIRY_SEQUENCE
+from znoded.tree.tree import Tree
+
+if TYPE_CHECKING:
+    from tests.simulation.simulation import Simulation
+
+#: A silent client is disconnected in time if its server's clock has at least this share of the leader's rate.
+MIN_CLOCK_RATE = 0.95
+
+
+class IdleHolder(Client):
+    """Has an ephemeral, and only pings: no unanswered request warns it. Some get watch events meanwhile."""
+
+    def __init__(self, simulation: Simulation, number: int) -> None:
+        chance = random.Random(f"{simulation.seed} idle holder {number}")
+        super().__init__(simulation, number, is_serializable=chance.random() < 0.25, is_admin=False)
+        self._watches = chance.random() < 0.5
+        self._holding_session = 0
+
+    def _act_later(self) -> None:
+        """It acts when it has a new session."""
+
+    def _respond(self, payload: bytes) -> None:
+        super()._respond(payload)
+        if self.is_connected and self.session_id != self._holding_session:
+            self._holding_session = self.session_id
+            self._ask(calls.create(b"/e%d" % self.number, b"", CreateFlags.EPHEMERAL))
+            if self._watches:
+                self._ask(calls.add_watch(REGISTERS[0], calls.WatchKind.PERSISTENT))
+
+
+class ConnectedWitness:
+    """Knows each client's session, and when it expired."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._clients: dict[int, Client] = {}
+        self._expired_s: dict[int, float] = {}
+
+    def forget(self) -> None:
+        """Sessions that had expired may be back."""
+        self._expired_s.clear()
+
+    def applied(self, tree: Tree, step: Step) -> None:
+        session_id, _, sequence, error, _ = step.result
+        if sequence != EXPIRY_SEQUENCE or error or step.op != Op.CLOSE_SESSION:
+            return
+        client, now_s = self._clients.get(session_id), self._simulation.world.now_s
+        if client is None or client.session_id != session_id:
+            return
+        if self._simulation.features.moves.cut_short(session_id):
+            return
+        if client.paused_until_s > now_s - client.timeout_ms / 1000:
+            return  # it may not have read yet that it was sent away
+        if self._is_beyond_assumption(client):
+            return
+        self._expired_s[session_id] = now_s
+        self._simulation.reached["session of a running client expired"] += 1
+        line = client.line
+        if line is not None and client.is_connected and line.is_served:
+            text = f"session {session_id:x} expires, and client {client.number} is connected to {line.machine_number}"
+            require(False, "X9", text)
+
+    def _is_beyond_assumption(self, client: Client) -> bool:
+        """Its server has not heard it for a whole timeout, and measures that with too slow a clock."""
+        simulation, line = self._simulation, client.line
+        if line is None or simulation.world.now_s - line.heard_s < client.timeout_ms / 1000:
+            return False
+        fastest = max(machine.rate for machine in simulation.machines.values())
+        return simulation.proxies.server(line.machine_number).rate < MIN_CLOCK_RATE * fastest
+
+    def served(self, client: Client) -> None:
+        """A client got a frame that tells it that it has its session."""
+        self._clients[client.session_id] = client
+        line, expired_s = client.line, self._expired_s.get(client.session_id)
+        if line is not None and expired_s is not None:
+            late_s = line.frame_written_s - expired_s
+            text = f"{line.machine_number} serves client {client.number} {late_s:.3f} s after its session expired"
+            require(late_s <= 0, "X9", text)

@@ -1,0 +1,63 @@
+"""What a run uses beside plain reads and writes, and the checks of it. Each part draws from a chance of its own."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.simulation.api_holders import ApiHolders
+from tests.simulation.blocked_streams import BlockedStreams
+from tests.simulation.connected import ConnectedWitness, IdleHolder
+from tests.simulation.moves import Moves
+from tests.simulation.rules import Rules
+from tests.simulation.settings import Settings
+from tests.simulation.tenants import Tenant
+from znoded.config import Config
+
+if TYPE_CHECKING:
+    from tests.simulation.simulation import Simulation
+
+#: Above the numbers of the busy clients.
+IDLE_HOLDERS = (7, 8)
+
+
+class Features:
+    """The simulation calls this at each stage of a run."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.idle_holders: list[IdleHolder] = []
+        self.connected = ConnectedWitness(simulation)
+        self.blocked_streams = BlockedStreams(simulation)
+        self.api = ApiHolders(simulation)
+        self.settings = Settings(simulation, simulation.settings_may_differ)
+        self.rules = Rules(simulation)
+        self.tenant = Tenant(simulation, self.rules, simulation.may_have_tenant)
+        self.moves = Moves(simulation, self.rules, self.tenant.exists)
+        simulation.reference.observers += (
+            each.applied for each in (self.rules, self.moves, self.settings, self.connected)
+        )
+
+    def configured(self, number: int, config: Config) -> Config:
+        """The configuration with which this member would start now."""
+        return self.settings.of(number, config)
+
+    def start(self) -> None:
+        """The clients have started."""
+        self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
+        for part in (*self.idle_holders, self.blocked_streams, self.api, self.settings, self.moves):
+            part.start()
+
+    def history_lost(self) -> None:
+        """The cluster goes on from an earlier state, as after a restore."""
+        self.connected.forget()
+        self.api.restart()
+        self.rules.forget()
+        self.moves.give_up()
+
+    def end_trouble(self) -> None:
+        self.blocked_streams.end_trouble()
+
+    def finish(self) -> None:
+        """In a calm cluster, end what is under way."""
+        self.moves.finish()
+        self.blocked_streams.finish()

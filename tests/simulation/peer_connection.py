@@ -1,0 +1,92 @@
+"""One TCP connection of a link between members, as the product's `Lanes` and `Receipts` use it."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, cast
+
+from znoded.zab_raft.peers.connection import UNACKNOWLEDGED_MS
+from znoded.zab_raft.peers.lanes import Receipts
+
+if TYPE_CHECKING:
+    from tests.simulation.network import Link
+
+LENGTH_BYTES = 4
+RECEIPT_DELAY_S = 0.001
+
+
+class Connection:
+    """Frames arrive in order. From the first one that cannot pass, all are `held`."""
+
+    transport = None
+
+    def __init__(self, link: Link, has_receipts: bool) -> None:
+        self.closing = False
+        #: Nothing arrives on it. A new connection would work.
+        self.is_stalled = False
+        self.held: deque[bytes] = deque()
+        self._link = link
+        self._other = other = link.other
+        self._network = link.owner.network
+        self._last_arrival_s = 0.0
+        self._on_receipt: Callable[[bytes], None]
+        back = cast(Any, SimpleNamespace(send=self._send_receipt))
+        self._receipts = Receipts(other.admission._reactor, back) if has_receipts else None
+
+    def open(self, _queue_bytes: int, _frame_bytes: int, on_frame: Callable[[bytes], None]) -> None:
+        self._on_receipt = on_frame
+
+    def send(self, frame: bytes) -> bool:
+        world = self._network.world
+        self._last_arrival_s = max(world.now_s + self._network.delay_s(), self._last_arrival_s)
+        world.at_time(self._last_arrival_s, self._link.name, partial(self._arrive, frame))
+        return True
+
+    def close(self) -> None:
+        self.closing = True
+
+    def stall(self, is_stalled: bool) -> None:
+        if is_stalled != self.is_stalled and not self.closing:
+            self.is_stalled = is_stalled
+            self._network.trouble_s = self._network.world.now_s
+            self.release()
+
+    def release(self) -> None:
+        """What was held arrives, unless something is still in its way."""
+        held, self.held = self.held, deque()
+        for frame in held:
+            self._arrive(frame)
+
+    def _arrive(self, frame: bytes) -> None:
+        network, link, other = self._network, self._link, self._other
+        if self.closing:
+            return
+        if self.held or link.way in network.cuts:
+            self.held.append(frame)
+        elif self.is_stalled or len(frame) > network.blocks.get(link.way, len(frame)):
+            self.held.append(frame)
+            network.world.at(UNACKNOWLEDGED_MS / 1000, f"{link.name} times out", partial(self._time_out, frame))
+        elif other.is_open:
+            other.process.run(partial(self._deliver, frame))
+        elif other.number in network.ends:
+            link.lose()  # another process answers that it knows no such connection
+
+    def _deliver(self, frame: bytes) -> None:
+        if self._receipts is not None:
+            self._receipts.arrived(len(frame))
+        if len(frame) > LENGTH_BYTES:
+            self._other.take(self._link.owner.identity.raft_id, frame[LENGTH_BYTES:])
+
+    def _send_receipt(self, frame: bytes) -> None:
+        def take() -> None:
+            if not self.closing:
+                self._on_receipt(frame[LENGTH_BYTES:])
+
+        self._link.owner.process.at(RECEIPT_DELAY_S, take, "receipt")
+
+    def _time_out(self, frame: bytes) -> None:
+        if not self.closing and self.held and self.held[0] is frame:
+            self._link.lose(by_other=False)

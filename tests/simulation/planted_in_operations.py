@@ -1,0 +1,82 @@
+"""Planted bugs in bootstrap, repair and recovery, each with the scenario that finds it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from tests.simulation.planted_in_proxies import Plant
+from znoded.tree.jumps import Jumps
+from znoded.zab_raft.errors import CellAbandoned
+from znoded.zab_raft.membership.standing import Standing
+from znoded.zab_raft.peers import bootstrap, join
+from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.replica import repair, replica, startup
+from znoded.zab_raft.replica.bindings import Binder
+from znoded.zab_raft.replica.state import CellState
+
+
+def _gives(value: object) -> Callable[[Any], Any]:
+    return lambda _original: lambda *_arguments: value
+
+
+def _who_may_vote_is_not_replicated() -> list[Plant]:
+    return [(Binder, "why_not", _gives("")), (Incarnations, "bind", _gives(None))]
+
+
+def _given_up_members_forget() -> list[Plant]:
+    def change(note: Any) -> Any:
+        return lambda directory, error: None if isinstance(error, CellAbandoned) else note(directory, error)
+
+    return [(replica, "note_failure", change)]
+
+
+def _a_stale_file_prevents_a_repair() -> list[Plant]:
+    return [(repair, "read_standing", _gives(None))]
+
+
+def _a_stale_file_discards_the_only_copy() -> list[Plant]:
+    return _a_stale_file_prevents_a_repair()
+
+
+def _a_sole_voter_founds_at_once() -> list[Plant]:
+    return [(join, "LISTEN_S", lambda _: 0.0)]
+
+
+def _a_repair_deadlocks_two_voters() -> list[Plant]:
+    return [(Standing, "partner", _gives(None))]
+
+
+def _the_highest_zxid_wins_among_all_seeds() -> list[Plant]:
+    return [(bootstrap, "_have_diverged", _gives(False))]
+
+
+def _a_late_seed_is_set_aside() -> list[Plant]:
+    return [(CellState, "would_lose", _gives(False))]
+
+
+def _a_removed_member_founds_a_cluster() -> list[Plant]:
+    return [(startup, "has_been_member", _gives(False))]
+
+
+def _zxids_continue_after_a_restore() -> list[Plant]:
+    return [(Jumps, "after_loss", lambda _: lambda jumps, zxid, _now_us: (zxid + 1, jumps))]
+
+
+def _watches_miss_a_restore() -> list[Plant]:
+    return [(Jumps, "precedes_loss", _gives(False))]
+
+
+IN_OPERATIONS: dict[Callable[[], list[Plant]], str] = {
+    _who_may_vote_is_not_replicated: "wiped-member-meets-a-stranger",
+    _given_up_members_forget: "given-up-members-restart",
+    _a_stale_file_prevents_a_repair: "damage-after-growing",
+    _a_stale_file_discards_the_only_copy: "damage-after-shrinking",
+    _a_sole_voter_founds_at_once: "wiped-founder-lists-only-itself",
+    _a_repair_deadlocks_two_voters: "damage-at-one-of-two-voters",
+    _the_highest_zxid_wins_among_all_seeds: "growth-beside-a-rehearsal",
+    _a_late_seed_is_set_aside: "newest-backup-at-a-late-observer",
+    _a_removed_member_founds_a_cluster: "rejoining-member-is-left-alone",
+    _zxids_continue_after_a_restore: "older-backup-after-a-newer-one",
+    _watches_miss_a_restore: "older-backup-after-a-newer-one",
+}

@@ -1,0 +1,289 @@
+"""Situations that few ordinary seeds come to, as scripts. A seed varies their timing; all checks apply.
+
+python -m tests.simulation.scenarios NAME [SEED]
+"""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from tests.simulation.clusters import Source
+from tests.simulation.config import server_line
+from tests.simulation.machine import Machine, quick_directory
+from tests.simulation.operator import Procedure
+from tests.simulation.simulation import Simulation
+from tests.simulation.trouble import Trouble
+from tests.zab_raft.core.history import require
+
+#: Time for an election and some writes.
+WHILE_S = 2.0
+
+
+class Script(NamedTuple):
+    """`voters` is 0 for a standalone server. `cuts` are there from the start."""
+
+    steps: Callable[[Scenario], None]
+    voters: int = 3
+    cuts: tuple[tuple[int, int], ...] = ()
+
+
+class Scenario(Simulation):
+    """Busy clients, and no trouble but that of the script."""
+
+    may_have_proxies = False
+    may_have_operations = False
+    may_have_tenant = False
+    settings_may_differ = False
+
+    def __init__(self, name: str, seed: int, directory: Path, show: bool = False) -> None:
+        self.module = f"tests.simulation.scenarios {name}"
+        self._script = SCRIPTS[name]
+        super().__init__(seed, directory, show)
+        self.disasters = self.operator.disasters
+        self.operator.allows_reconfig = False
+        if not self._script.voters:
+            self.operator.edit(1, {})
+
+    def _drawn_trouble(self) -> Trouble:
+        voters = self._script.voters or 1
+        return replace(Trouble.drawn(self.chance), members=voters, learners=0, clients=2, think_s=0.1, write_s=0.001)
+
+    def _run(self) -> None:
+        self.versions.finish()
+        self.network.cut(*self._script.cuts)
+        for machine in self.machines.values():
+            machine.start()
+        self._await("leader", self.leader)
+        for client in self.clients:
+            client.start()
+        self.let_pass(0.5)
+        self.back_up()
+        self._script.steps(self)
+        self._end_trouble()
+        self._await("leader", self._has_leader)
+        self._await("equal members", self._settles)
+        self._check_end()
+
+    def repeat(self, what: str, act: Callable[[], object], until: Callable[[], object]) -> None:
+        for _ in range(20):
+            if until():
+                return
+            act()
+            self.let_pass(1.0, until)
+        require(False, "L1", f"no {what}")
+
+    def reach(self, what: str, act: Callable[[], object] = lambda: None) -> None:
+        before = self.reached[what]
+        self.repeat(what, act, lambda: self.reached[what] > before)
+
+    def back_up(self) -> None:
+        self.reach("backup", self.disasters.back_up)
+        self.let_pass(0.3)
+
+    def carry_out(self, procedure: Callable[[], Procedure]) -> None:
+        self.operator.follow(procedure)
+        self._await("end of the procedure", lambda: not self.operator.is_busy)
+
+    def elect(self, number: int) -> Machine:
+        def hand_over() -> None:
+            if leader := self.leader():
+                leader.run(partial(leader.replica.transfer_leadership, number))
+
+        self.repeat("hand-over", hand_over, lambda: self.machines[number].leads)
+        self.let_pass(0.3)
+        return self.machines[number]
+
+    def add(self, number: int) -> None:
+        machine = self.machine(number)
+        self._change(number, True, add=[server_line(number, "voter")])
+        machine.start()
+
+    def remove(self, number: int) -> None:
+        self._change(number, False, remove=[number])
+
+    def _change(self, number: int, is_member: bool, **lists: Any) -> None:
+        command = partial(self.operator.command, "resize by command", **lists)
+        self.repeat("change", command, lambda: (number in self.operator.members()) is is_member)
+
+    def await_voters(self, *numbers: int) -> None:
+        def are_voters() -> bool:
+            machines = [self.machines[number] for number in numbers]
+            ids = {each.last_voter.id for each in machines}
+            return all(each.is_in_cluster and each.replica.configuration.deciders == ids for each in machines)
+
+        self._await(f"voters {numbers}", are_voters)
+
+    def damage(self, machine: Machine, outcome: str) -> None:
+        self.reach(outcome, partial(self.disk_faults.damage_log, machine))
+
+
+def _wiped_member_meets_a_stranger(run: Scenario) -> None:
+    """Members 2 and 3 have never met. Member 3 acknowledges writes that 2 lacks, and loses its disk."""
+    first = run.elect(1)
+    run.network.cut((1, 2), (2, 1))
+    run.let_pass(1.0)
+    first.end()
+    run.operator.empty(run.machines[3], run.operator.members())
+    run.network.heal()
+    run.machines[3].start()
+    run.let_pass(WHILE_S)
+
+
+def _given_up_members_restart(run: Scenario) -> None:
+    """They have heard of the recovery, and start again while the survivor is down."""
+    *old, survivor = run.machines.values()
+    run.carry_out(partial(run.disasters.recover, survivor))
+    for machine in old:
+        run.repeat("word of the recovery", machine.start, lambda: machine.knows_it_is_given_up)  # noqa: B023
+    run.let_pass(0.1)
+    survivor.end()
+    for machine in old:
+        machine.start()
+    run.let_pass(WHILE_S)
+
+
+def _grow_by_command(run: Scenario) -> None:
+    run.add(2)
+    run.await_voters(1, 2)
+    run.add(3)
+    run.await_voters(1, 2, 3)
+
+
+def _damage_after_growing(run: Scenario) -> None:
+    """The file of member 1 lists only itself."""
+    _grow_by_command(run)
+    run.damage(run.machines[1], "repair")
+
+
+def _damage_after_shrinking(run: Scenario) -> None:
+    """The file of member 1 lists two more, but it has the only copy."""
+    run.remove(3)
+    run.await_voters(1, 2)
+    run.machines[3].end()
+    run.remove(2)
+    run.await_voters(1)
+    run.machines[2].end()
+    run.damage(run.machines[1], "damage at the only voter")
+
+
+def _wiped_founder_lists_only_itself(run: Scenario) -> None:
+    _grow_by_command(run)
+    run.operator.empty(run.machines[1], {})
+    run.machines[1].start()
+    run.let_pass(2 * WHILE_S)
+
+
+def _damage_at_one_of_two_voters(run: Scenario) -> None:
+    """It led, and has entries that the other lacks."""
+    leader = run.elect(1)
+    run.network.cut((1, 2), (2, 1))
+    leader.run(partial(leader.replica.propose, [leader.application().leader.new_term()]))
+    run.let_pass(0.1)
+    leader.run(partial(leader.replica.propose, [leader.application().leader.new_term()]))
+    run.let_pass(0.1)
+    run.damage(leader, "repair")
+
+
+def _growth_beside_a_rehearsal(run: Scenario) -> None:
+    """The restore that was tried on a new machine has higher zxids than the real data."""
+    run.carry_out(partial(run.disasters.grow, voters=3, rehearsal_on=2))
+
+
+def _newest_backup_at_a_late_observer(run: Scenario) -> None:
+    """The voter bootstraps from an older one."""
+    run.back_up()
+    older, newer = run.disasters.backups
+    roles = {1: "voter", 2: "learner"}
+    run.clusters.replace_by(Source("restore", zxid=older.zxid))
+    for number, backup in (1, older), (2, newer):
+        run.operator.empty(run.machine(number), roles)
+        run.disasters.restore_on(run.machine(number), backup)
+    run.machines[1].start()
+    run._await("leader", run.leader)
+    late = run.machines[2]
+    late.has_rehearsed = True
+    late.start()
+    run.let_pass(WHILE_S)
+    require(not late.has_entered, "O2", "the newest backup is set aside")
+
+
+def _rejoin(run: Scenario) -> None:
+    run.elect(1)
+    run.network.cut((3, 1), (1, 3), (3, 2), (2, 3))
+    run.remove(3)
+    run.await_voters(1, 2)
+    run.add(3)
+    run.reach("rejoin", run.network.heal)
+
+
+def _rejoining_member_is_left_alone(run: Scenario) -> None:
+    """The others lose their disks just then: its old state must not become the cluster's."""
+    _rejoin(run)
+    for number in (1, 2):
+        run.operator.empty(run.machines[number], run.operator.files[3])
+        run.machines[number].start()
+    run.let_pass(2 * WHILE_S)
+    run.carry_out(run.disasters.restore)
+
+
+def _five_by_files_and_back(run: Scenario) -> None:
+    for voters in (5, 3):
+        numbers = range(1, voters + 1)
+        run.carry_out(partial(run.operator.resize_by_files, dict.fromkeys(numbers, "voter")))
+        run.await_voters(*numbers)
+
+
+def _older_backup_after_a_newer_one(run: Scenario) -> None:
+    """First as a standalone server, which then grows."""
+    run.back_up()
+    older, newer = run.disasters.backups
+    for procedure in (
+        partial(run.disasters.restore, 0, newer),
+        run.disasters.grow,
+        partial(run.disasters.restore, 3, older),
+    ):
+        run.carry_out(procedure)
+        run.repeat("leader", run.operator.tidy, run.leader)
+        run.let_pass(1.0)
+
+
+def _majority_of_disks_is_lost(run: Scenario) -> None:
+    for number in (1, 2):
+        run.disasters.lose_disk(run.machines[number])
+
+
+#: With what each has to reach.
+_SCRIPTS: list[tuple[Script, set[str]]] = [
+    (Script(_wiped_member_meets_a_stranger, cuts=((2, 3), (3, 2))), {"replacement"}),
+    (Script(_given_up_members_restart), {"recovery", "given-up member is back", "given-up member is told"}),
+    (Script(_damage_after_growing, voters=1), {"resize by command", "repair"}),
+    (Script(_damage_after_shrinking), {"damage at the only voter", "restore"}),
+    (Script(_wiped_founder_lists_only_itself, voters=1), {"replacement"}),
+    (Script(_damage_at_one_of_two_voters, voters=2), {"repair"}),
+    (Script(_growth_beside_a_rehearsal, voters=0), {"standalone", "rehearsal", "growth"}),
+    (Script(_newest_backup_at_a_late_observer, voters=1), {"restore"}),
+    (Script(_rejoin), {"rejoin"}),
+    (Script(_rejoining_member_is_left_alone), {"rejoin", "restore"}),
+    (Script(_five_by_files_and_back), {"resize by files"}),
+    (Script(_older_backup_after_a_newer_one), {"restore", "standalone", "growth"}),
+    (Script(_majority_of_disks_is_lost), {"wipe", "lost quorum", "recovery"}),
+]
+SCRIPTS = {script.steps.__name__.strip("_").replace("_", "-"): script for script, _ in _SCRIPTS}
+REACHES = dict(zip(SCRIPTS, (reaches for _, reaches in _SCRIPTS), strict=True))
+
+
+def run_scenario(name: str, seed: int, show: bool = False) -> Scenario:
+    with tempfile.TemporaryDirectory(dir=quick_directory()) as directory:
+        scenario = Scenario(name, seed, Path(directory), show)
+        scenario.run()
+        return scenario
+
+
+if __name__ == "__main__":
+    print(dict(run_scenario(sys.argv[1], int(sys.argv[2]) if sys.argv[2:] else 0, show=True).reached))

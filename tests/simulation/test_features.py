@@ -1,0 +1,42 @@
+"""Ordinary seeds come to each situation of tenants, limits and moves. They are searched, as changes shift them."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable
+
+import pytest
+
+from tests.simulation.moves import has_moves
+from tests.simulation.settings import has_own_settings
+from tests.simulation.simulation import run
+from tests.simulation.tenants import has_tenant
+
+MAX_SEEDS = 120
+LIMITS = {
+    "write refused by a role", "secret refused", "request delayed by a rate", "refused by a tenant's quota",
+    "refused by a ZooKeeper quota", "refused by keyspace_bytes", "refused by children_bytes",
+}  # fmt: skip
+MOVES = {
+    "tenant left", "tenant came back", "move aborted", "mover crashed", "write to a frozen tenant",
+    "session ended by a move",
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("situations", "can_reach"),
+    [(LIMITS, lambda seed: has_tenant(seed) and has_own_settings(seed)), (MOVES, has_moves)],
+    ids=["limits", "moves"],
+)
+def test_some_seed_comes_to_each_situation(situations: set[str], can_reach: Callable[[int], bool]) -> None:
+    missing = set(situations)
+    for seed in itertools.islice(filter(can_reach, itertools.count()), MAX_SEEDS):
+        missing -= (+run(seed).reached).keys()
+        if not missing:
+            break
+    assert not missing
+
+
+def test_a_seed_with_a_move_is_the_same_run_to_the_byte() -> None:
+    seed = next(filter(has_moves, itertools.count()))
+    assert len({run(seed).world.digest.digest() for _ in range(2)}) == 1

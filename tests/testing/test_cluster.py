@@ -1,0 +1,59 @@
+"""`znoded.testing.Cluster`, through its fixture."""
+
+import struct
+
+import pytest
+from kazoo.client import KazooState
+
+from tests.support.waiting import wait_until
+from tests.testing.clients import connected
+from znoded.testing.network import HELLO, MAGIC
+from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.identity import Identity
+
+
+def test_a_client_goes_through_each_fault(znoded_cluster):
+    cluster = znoded_cluster
+    with connected(cluster.hosts) as client:
+        states = []
+        client.add_listener(states.append)
+        client.retry(client.ensure_path, "/kept")
+        session = wait_until(lambda: client.client_id)
+
+        cluster.disconnect_clients()
+        wait_until(lambda: KazooState.SUSPENDED in states)
+        killed = cluster.kill_leader()
+        assert not killed.running
+        assert cluster.leader() is not killed
+        client.retry(client.set, "/kept", b"after the kill")
+        assert wait_until(lambda: client.client_id) == session
+
+        cluster.expire_session(client)
+        assert KazooState.LOST in states
+        killed.start()
+
+    isolated = cluster.leader()
+    cluster.partition(isolated)
+    assert cluster.leader() is not isolated
+    assert isolated.running
+    assert not isolated.serves()
+    with connected(cluster.leader().hosts) as client:
+        client.retry(client.set, "/kept", b"during the partition")
+
+    (follower,) = cluster.followers()
+    follower.pause()
+    with pytest.raises(RuntimeError, match="no quorum"):
+        cluster.kill_leader()
+    isolated.restart()  # returns though it cannot serve
+    follower.resume()
+    cluster.heal()
+    with connected(isolated.hosts) as client:
+        assert client.retry(client.get, "/kept")[0] == b"during the partition"
+
+    with pytest.raises(ValueError, match="members of this cluster"):
+        cluster.partition(1)
+
+
+def test_the_relays_read_the_dialler_from_a_real_hello():
+    hello = Hello(Purpose.FRAMES, Identity(b"c" * 16, 7, 99, b"i" * 16), 2, "127.0.0.1:1", bytes(32)).encode()
+    assert HELLO.unpack_from(struct.pack(">i", len(hello)) + hello) == (MAGIC, 7)

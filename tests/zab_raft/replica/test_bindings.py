@@ -1,0 +1,145 @@
+"""A raft id belongs to one data directory, and every member knows which."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.journal import member
+from tests.zab_raft.replica.test_membership_changes import change, voters
+from tests.zab_raft.replica.test_seeds import Backups, seeded, stop_waiting
+from znoded.feature_level import Level
+from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Role
+from znoded.zab_raft.replica.rejoin import give_up_identity
+
+
+def recorded(at: TestMember) -> dict[int, str]:
+    return {each.number: each.incarnation for each in at.replica.members()}
+
+
+def actual(cell: Cell) -> dict[int, str]:
+    return {number: each.replica.directory.meta.incarnation for number, each in cell.members.items()}
+
+
+def wipe(lost: TestMember) -> None:
+    lost.cut_power()
+    shutil.rmtree(lost.directory)
+
+
+def with_learner(cell: Cell, number: int) -> Cell:
+    cell.roster = Membership.founding(
+        member(each, Role.LEARNER if each == number else Role.VOTER) for each in cell.members
+    )
+    cell.table = cell.table._replace(voters=cell.table.voters - {number})
+    cell.level = Level.SAFETY
+    return cell
+
+
+def start_voters(cell: Cell) -> None:
+    started = [cell[number].start() for number in sorted(cell.table.voters)]
+    cell.run_until(lambda: any(each.replica.leads for each in started))
+
+
+def test_founders_and_later_members_are_recorded_everywhere_and_across_restarts(quick_path: Path) -> None:
+    cell = Cell(quick_path, level=Level.SAFETY).start()
+    assert recorded(cell[3]) == actual(cell)
+    change(cell, 1, "1", "2", "3", "4")
+    cell.run(0.1)
+    cell.network.cuts = {(4, 1)}  # a follower passes its request on
+    cell.join(4)
+    cell.run_until(lambda: cell[4].started.called)
+    cell.network.heal()
+    cell.run_until(lambda: voters(cell, 4) == {1, 2, 3, 4})
+    cell.checkpoint(2)
+    cell[2].kill()
+    cell[2].start()
+    assert all(recorded(each) == actual(cell) for each in cell.running)
+    assert cell[4].replica._peers.incarnations.has(2, cell[2].replica.directory.identity.incarnation)
+
+
+def test_a_wiped_member_is_refused_by_members_that_never_met_it_until_it_is_replaced(quick_path: Path) -> None:
+    cell = Cell(quick_path, level=Level.SAFETY).start()
+    wipe(cell[3])
+    change(cell, 1, "1", "2", "3", "4", "5")
+    cell.join(4)
+    cell.join(5)
+    cell.run_until(lambda: all(each.started.called and len(voters(cell, each.number)) == 5 for each in cell.running))
+    cell[1].kill()
+    cell[2].kill()
+    cell[3].start()
+    cell.run(3)
+    assert not cell[3].started.called
+    assert not any(each.replica.has_leader for each in cell.running)
+    cell[1].start()
+    change(cell, 1, "1", "2", "4", "5")
+    change(cell, 1, "1", "2", "3", "4", "5")
+    cell.run_until(lambda: voters(cell) == {1, 2, 4, 5, 6})
+
+
+def test_an_upgrade_records_the_directories_that_were_seen_and_gives_no_voters_id_away(quick_path: Path) -> None:
+    cell = Cell(quick_path).start()
+    cell.run(0.3)
+    assert not any(recorded(cell[1]).values())
+    cell[1].replica._peers.incarnations.admit(2, cell[2].replica.directory.identity.incarnation)
+    cell.level = Level.SAFETY
+    for each in cell.running:
+        each.replica._peers.levels.supported = Level.SAFETY
+    cell.run_until(lambda: recorded(cell[2]) == {**actual(cell), 3: ""})
+    wipe(cell[3])
+    cell[3].start()
+    cell.run(1)
+    assert (cell[3].started.called, recorded(cell[1])[3]) == (False, "")
+
+
+@pytest.mark.parametrize(
+    ("at_voter", "at_learner", "joins"),
+    [(None, None, True), (None, "old", False), ("old", "new", False), ("new", "old", True), ("new", "new", True)],
+)
+def test_a_learner_that_missed_the_founding_keeps_a_newer_seed(
+    quick_path: Path, at_voter: str | None, at_learner: str | None, joins: bool
+) -> None:
+    backups = Backups(quick_path)
+    seeds = {number: getattr(backups, name) for number, name in ((1, at_voter), (3, at_learner)) if name}
+    cell = with_learner(seeded(quick_path / "cell", seeds), 3)
+    start_voters(cell)
+    cell[3].start()
+    cell.run(1)
+    assert cell[3].started.called == joins
+    assert (cell[3].directory / "unused-seed-1").exists() == (joins and 3 in seeds)
+    if not joins:
+        stop_waiting(cell[3])
+        shutil.rmtree(cell[3].directory)
+        cell[3].start()
+        cell.run_until(lambda: cell[3].started.called)
+
+
+def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(quick_path: Path) -> None:
+    cell = Cell(quick_path / "cell", level=Level.SAFETY).start()
+    written = cell.write(1, 2)
+    cell.settle()
+    cell[1].kill()
+    change(cell, 2, "2", "3")
+    change(cell, 2, "1", "2", "3")
+    give_up_identity(str(cell[1].directory))
+
+    alone = Cell(quick_path / "cell", members=1)
+    alone[1].start()
+    alone.run(1)
+    assert not alone[1].started.called
+    stop_waiting(alone[1])
+    alone.roster = Membership()
+    assert "belongs to a removed member" in str(alone[1].start().errors[0])
+
+    cell[1].start()
+    cell.run_until(lambda: voters(cell, 2) == {2, 3, 4} and set(written) <= set(cell[1].journal.effects))
+
+
+def test_a_change_without_bindings_is_encoded_as_older_versions_read_it() -> None:
+    bound = ConfChange(ChangeKind.SIMPLE, bindings=((4, b"4" * 16),))
+    assert ConfChange.decode(bound.encode()) == bound
+    assert ConfChange(ChangeKind.SIMPLE).encode() == bytes(13)

@@ -1,0 +1,62 @@
+"""The secrets and TLS with which members and proxies authenticate to each other."""
+
+from __future__ import annotations
+
+from typing import SupportsBytes
+
+from znoded.access.tls import settings_of
+from znoded.config import CellTlsConfig, Config
+from znoded.config.values import place_of, read_secret
+from znoded.net.hosts import LOCALHOST, is_loopback
+from znoded.net.reloaded import ReloadedSecret
+from znoded.net.tls import ReloadingContext
+from znoded.zab_raft.peers.peers import Tls
+from znoded.zab_raft.peers.proxies import Proxies, ProxyDoor
+
+
+def is_unprotected(config: Config, endpoint: str) -> bool:
+    """Whether other machines can reach an endpoint for members or proxies with neither a secret nor a certificate."""
+    cell = config.cell
+    if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
+        return False
+    place = place_of(endpoint)
+    return place is not None and place.interface != LOCALHOST and not is_loopback(place.interface)
+
+
+def peer_tls(table: CellTlsConfig) -> Tls:
+    """Raises TlsFilesError."""
+    context = ReloadingContext(settings_of(table))
+    return Tls(
+        server=context,
+        client=None if table.dial_plain else context,
+        accepts_plain=table.port_unification,
+        verify_hosts=table.verify_hosts,
+        verify_incoming_hosts=table.verify_incoming_hosts,
+    )
+
+
+def proxy_door(config: Config, proxies: Proxies) -> ProxyDoor:
+    """What a proxy has to show here."""
+    asks_for_certificates = config.cell.tls is not None and config.cell.tls.asks_for != "none"
+    return ProxyDoor(proxies, proxy_secret(config), config.proxy.hosts if asks_for_certificates else ())
+
+
+def proxy_secret(config: Config) -> SupportsBytes:
+    """What a proxy and its upstream prove to each other; empty if there is nothing."""
+    path = config.proxy.secret_file
+    return _secret(path, "proxy.secret_file") if path else cluster_secret(config)
+
+
+def cluster_secret(config: Config) -> SupportsBytes:
+    cell = config.cell
+    return _secret(cell.secret_file, "cluster.secret_file") if cell.secret_file else (cell.secret or "").encode()
+
+
+def _secret(path: str, key: str) -> ReloadedSecret:
+    def read() -> bytes:
+        try:
+            return read_secret(path)
+        except ValueError as error:
+            raise ValueError(f"{key} must be {error}") from error
+
+    return ReloadedSecret([path], read)

@@ -1,0 +1,35 @@
+"""GET /alarms lists who was found with a diverged state. POST /alarms/clear clears the list, for operators only."""
+
+from __future__ import annotations
+
+from znoded.http.errors import disk_full, outcome_unknown
+from znoded.http.reads import Reads
+from znoded.http.route import Answer, Call
+from znoded.server.alarms import Alarms
+from znoded.tree.alarms import Alarm
+
+
+class AlarmRoutes:
+    """The alarms are those of the whole cluster."""
+
+    def __init__(self, reads: Reads, alarms: Alarms) -> None:
+        self._reads = reads
+        self._alarms = alarms
+
+    async def show(self, call: Call) -> Answer:
+        """What this process knows. It needs no quorum, which a repair may have taken away."""
+        return {"alarms": list(map(_fields, self._alarms.raised))}
+
+    async def clear(self, call: Call) -> Answer:
+        """Answers when the cluster has cleared them."""
+        await self._reads.barrier()
+        seen = self._alarms.raised
+        if not self._alarms.clear(seen):
+            raise disk_full()
+        if not await self._reads.until(lambda: set(seen).isdisjoint(self._alarms.raised)):
+            raise outcome_unknown("the alarms are not cleared yet: the cluster may have lost its leader")
+        return {"cleared": list(map(_fields, seen))}
+
+
+def _fields(alarm: Alarm) -> dict[str, object]:
+    return {"subject": alarm.subject.decode(errors="replace"), "log_index": alarm.log_index, "time_ms": alarm.time_ms}

@@ -1,0 +1,1 @@
+"""The web page: its files, and the read-only JSON behind it. It works while the API listener is off."""

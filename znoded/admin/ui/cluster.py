@@ -1,0 +1,53 @@
+"""The cluster as the web page shows it. Nothing here names a znode, and nothing takes longer as the tree grows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sized
+
+from znoded import __version__
+from znoded.http.route import Answer, Call
+from znoded.metrics.histogram import BOUNDS_S
+from znoded.status.four_letter_words import Words
+from znoded.tree.acl import SUPER
+from znoded.tree.keyspace import NO_LIMIT
+from znoded.tree.tree import Tree
+
+
+class ClusterView:
+    """It answers in every state, since it needs no quorum."""
+
+    def __init__(self, words: Words, tree: Tree, sessions: Sized, is_writable: Callable[[], bool]) -> None:
+        self._words = words
+        self._tree = tree
+        self._sessions = sessions
+        self._is_writable = is_writable
+
+    async def cluster(self, call: Call) -> Answer:
+        """Members, sizes, and the latency histograms, from which the page computes rates and percentiles."""
+        server, tree = self._words.server, self._tree
+        view: Answer = {
+            "version": __version__,
+            **server.backend.overview(),
+            "serving": server.serving,
+            "superuser": SUPER in call.viewer.identities,
+        }
+        if not server.serving:
+            return view
+        histograms = server.clients.histograms() | server.backend.histograms()
+        return view | {
+            "proxies": server.backend.proxies(),
+            "has_leader": server.has_leader,
+            "mode": server.mode,
+            "writable": self._is_writable(),
+            "client_port": server.client_port,
+            "uptime_ms": server.uptime_ms,
+            "revision": str(tree.zxid),
+            "znodes": len(tree.nodes),
+            "keyspace_bytes": tree.keyspace_bytes,
+            "keyspace_limit_bytes": None if tree.keyspace_limit_bytes == NO_LIMIT else tree.keyspace_limit_bytes,
+            "sessions": len(self._sessions),
+            "connections": len(server.clients.connections()),
+            "watches": server.clients.watches.data_count + server.clients.watches.children_count,
+            "bounds_s": BOUNDS_S[:-1],
+            "histograms": {name: histogram.counts for name, histogram in histograms.items()},
+        }

@@ -1,0 +1,161 @@
+// The frame: tabs, addresses, connection state, identity, theme and keys.
+
+import * as cluster from "./cluster.js";
+import { Refused, get, identity, poll } from "./data.js";
+import { h, href, refusal, update } from "./dom.js";
+import { time } from "./format.js";
+import * as locks from "./locks.js";
+import * as sessions from "./sessions.js";
+import * as tenants from "./tenants.js";
+import * as tree from "./tree.js";
+
+// A tab is a module that exports `title` and `open(page)`; see `pageOf` for `page`.
+const TABS = { cluster, tree, locks, sessions, tenants };
+
+const byId = (id) => document.getElementById(id);
+const state = { cluster: null, lostAt: null, stale: false };
+let leaving = new AbortController();
+
+function route() {
+  leaving.abort();
+  leaving = new AbortController();
+  const [, name, encoded, query] = /^#?\/?([^/?]*)([^?]*)\??(.*)$/s.exec(location.hash);
+  const current = Object.hasOwn(TABS, name) ? name : "cluster";
+  const path = decoded(encoded).replace(/(.)\/+$/s, "$1");
+  const links = Object.entries(TABS).map(([each, tab]) =>
+    h("a", { href: href(each), "aria-current": each === current && "page" }, tab.title));
+  update(byId("tabs"), links);
+  document.title = [path, TABS[current].title, "znoded"].filter(Boolean).join(" · ");
+  state.stale = false;
+  byId("view").replaceChildren(...TABS[current].open(pageOf(path, new URLSearchParams(query), leaving.signal)));
+}
+
+/** What a tab gets: its address, and `signal`, which aborts when the viewer leaves it. */
+function pageOf(path, query, signal) {
+  return {
+    path,
+    query,
+    signal,
+    /** The same for a part of the tab that may end earlier. */
+    until: (ended) => pageOf(path, query, AbortSignal.any([signal, ended])),
+    /** Keep `target` filled with what `render` makes of the answers of `load`. Returns a function that reloads. */
+    live(target, load, render, renderRefusal = refusal) {
+      update(target, h("p.note", "Loading…"));
+      const show = (answer) => {
+        state.stale = answer.stale ?? state.stale;
+        update(target, render(answer));
+        showState();
+      };
+      const failed = (error) => {
+        state.stale = !(error instanceof Refused); // no answer: what is on display stays, marked as unconfirmed
+        if (error instanceof Refused) update(target, renderRefusal(error));
+        showState();
+      };
+      return poll(signal, load, show, failed);
+    },
+  };
+}
+
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text; // typed by hand, with a bare %
+  }
+}
+
+function condition() {
+  const view = state.cluster;
+  if (state.lostAt) return ["Reconnecting", "bad", `This ${view?.proxy ? "proxy" : "member"} has not answered since ${time(state.lostAt)}. What you see may be out of date. Retrying.`];
+  if (!view) return ["Connecting", ""];
+  if (view.proxy?.fault) return [view.serving ? "Not serving" : "Starting", view.serving ? "bad" : "warn", `This proxy is not serving${view.proxy.cell ? ` cell ${view.proxy.cell}` : ""}: ${view.proxy.fault}. What you see may be out of date.`];
+  if (!view.serving) return ["Starting", "warn", "This member is not serving yet: it is loading its data or waiting for the other members."];
+  if (view.fault) return ["Stalled", "bad", `This member is not serving: ${view.fault}`];
+  if (!view.has_leader) return ["No quorum", "bad", "This member has no leader. You see its local copy, which may be out of date: a lock may have another holder by now."];
+  if (state.stale) return ["Unconfirmed", "warn", "The last read timed out, or no quorum confirmed it. What you see may be out of date."];
+  if (!view.writable && view.proxy) return ["No writes", "warn", "The upstream of this proxy refuses writes."];
+  if (!view.writable) return ["Disk full", "warn", "This member refuses writes until there is free disk space."];
+  const voters = (view.cluster?.members ?? []).filter((member) => member.phase === "voter");
+  const healthy = voters.filter((member) => member.connected && !member.blocks).length;
+  if (voters.length && healthy <= Math.floor(voters.length / 2) + 1) return ["No redundancy", "warn", `This member sees ${healthy} of ${voters.length} voters in order. One more failure stops the cluster.`];
+  return ["Live", "good"];
+}
+
+function showState() {
+  const [label, tone, explanation] = condition();
+  byId("status").className = `badge ${tone}`;
+  update(byId("status"), label);
+  Object.assign(byId("banner"), { hidden: !explanation, className: tone });
+  update(byId("banner"), explanation);
+  byId("view").classList.toggle("outdated", Boolean(state.lostAt));
+  const view = state.cluster;
+  if (view) update(byId("about"), `znoded ${view.version} · ${view.proxy ? `proxy ${view.proxy.name}${view.proxy.cell ? ` · cell ${view.proxy.cell}` : ""}` : view.standalone ? "standalone" : `member ${view.member}`} · read-only`);
+}
+
+function watchCluster() {
+  const show = (view) => {
+    Object.assign(state, { cluster: view, lostAt: null });
+    cluster.record(view);
+    showState();
+  };
+  poll(new AbortController().signal, () => get("ui/api/cluster", {}, null), show, () => {
+    state.lostAt ??= Date.now();
+    showState();
+  });
+}
+
+function setIdentity(authorization, name) {
+  identity.authorization = authorization;
+  update(byId("identity"), authorization ? `Sign out ${name}` : "Sign in");
+  route();
+}
+
+function setUpSignIn() {
+  const dialog = byId("sign-in");
+  const form = dialog.querySelector("form");
+  byId("identity").addEventListener("click", () => (identity.authorization ? setIdentity(null) : dialog.showModal()));
+  form.elements.cancel.addEventListener("click", () => dialog.close());
+  dialog.addEventListener("close", () => {
+    form.reset();
+    update(byId("sign-in-error"));
+  });
+  form.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const [user, password] = [form.elements.user.value, form.elements.password.value];
+    const basic = btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)));
+    const authorization = user ? `Basic ${basic}` : `Bearer ${encodeURIComponent(password.trim())}`;
+    try {
+      const view = await get("ui/api/cluster", {}, authorization);
+      setIdentity(authorization, user ? `${user}${view.superuser ? " (superuser)" : ""}` : "operator");
+      dialog.close();
+    } catch (error) {
+      update(byId("sign-in-error"), error instanceof Refused ? `Refused: ${error.message}.` : "This member does not answer.");
+    }
+  });
+}
+
+function setUpTheme() {
+  const { dataset } = document.documentElement;
+  const system = matchMedia("(prefers-color-scheme: dark)");
+  const isDark = () => (dataset.theme ? dataset.theme === "dark" : system.matches);
+  byId("theme").addEventListener("click", () => (dataset.theme = isDark() ? "light" : "dark"));
+}
+
+function setUpKeys() {
+  const names = Object.keys(TABS);
+  update(byId("keys"), h("kbd", "1"), "–", h("kbd", names.length), " tabs ", h("kbd", "/"), " filter ", h("kbd", "↑"), h("kbd", "↓"), h("kbd", "←"), h("kbd", "→"), " tree");
+  document.addEventListener("keydown", (event) => {
+    if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, dialog")) return;
+    if (event.key === "/") document.querySelector("main input[type=search]")?.focus();
+    else if (names[event.key - 1]) location.hash = href(names[event.key - 1]);
+    else return;
+    event.preventDefault();
+  });
+}
+
+setUpTheme();
+setUpSignIn();
+setUpKeys();
+addEventListener("hashchange", route);
+route();
+watchCluster();

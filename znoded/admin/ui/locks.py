@@ -1,0 +1,120 @@
+"""The locks and elections of the whole tree, and the queue of one, for the web page."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator
+from itertools import islice
+
+from twisted.internet.defer import DeferredLock
+
+from znoded.access.viewer import Viewer
+from znoded.admin.ui.tree import path_of
+from znoded.admin.ui.views import containing, tree_view
+from znoded.api.items import session_id_of, text_of
+from znoded.api.lock_kinds import recipe_of, states_of
+from znoded.api.locks import Locks
+from znoded.api.queues import Contender, Queue
+from znoded.http.reads import SLICE, Reads
+from znoded.http.route import Answer, Call
+from znoded.tree.paths import parent_of
+from znoded.tree.znode import data_of, parsed_stat
+
+#: Locks in one answer, contenders of one queue, and bytes of one contender's value.
+LOCKS_SHOWN = 100
+CONTENDERS_SHOWN = 200
+VALUE_BYTES_SHOWN = 256
+#: A search for locks is reused for this many times as long as it took, which bounds its share of the reactor.
+REUSE_FACTOR = 20
+
+
+class LockViews:
+    """Locks are found through the ephemerals of all sessions, so the size of the tree does not matter."""
+
+    def __init__(self, reads: Reads, locks: Locks) -> None:
+        self.reads = reads
+        self._locks = locks
+        self._found: list[bytes] = []
+        self._found_good_until_s = 0.0
+        self._searching = DeferredLock()
+
+    @tree_view
+    async def locks(self, call: Call) -> Answer:
+        """The first locks whose paths hold `filter`, each with its first contender."""
+        tree, viewer = self.reads.tree, call.viewer
+
+        def is_visible(path: bytes) -> bool:
+            return path in tree.nodes and viewer.may_read(tree, path) and viewer.may_find(tree, path)
+
+        paths = await containing(self.reads, await self._lock_paths(), call.text("filter"))
+        visible = await self.reads.sorted_in_slices(paths, lambda part: list(filter(is_visible, part)))
+        rows = []
+        for path in visible[:LOCKS_SHOWN]:
+            await self.reads.pause()
+            queue = await self._locks.queues.of(path)
+            if len(queue) and is_visible(path):
+                rows.append(self._described(queue, viewer, 1))
+        return {"locks": rows, "more": max(len(visible) - LOCKS_SHOWN, 0)}
+
+    @tree_view
+    async def lock(self, call: Call) -> Answer:
+        """The queue at `path`."""
+        viewer = call.viewer
+        path = self.reads.znode(path_of(call), viewer.identities).path
+        queue = await self._locks.queues.of(path)
+        self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
+        return self._described(queue, viewer, CONTENDERS_SHOWN)
+
+    def _described(self, queue: Queue, viewer: Viewer, count: int) -> Answer:
+        first = queue.first
+        # What is left of a contender with two znodes blocks the queue too.
+        leftover = [first] if first is not None and first.is_second else []
+        contenders = leftover + list(islice(queue, CONTENDERS_SHOWN))
+        states = states_of([contender.path for contender in contenders])
+        if leftover:
+            states = ["delayed"] + ["waits"] * (len(states) - 1)
+        is_shown = first is not None and states[0] == "holds" and viewer.may_read(self.reads.tree, first.path)
+        return {
+            "path": text_of(queue.lock),
+            "recipe": next(filter(None, (recipe_of(contender.path) for contender in contenders)), None),
+            "length": len(queue) + len(leftover),
+            "holders": states.count("holds"),
+            "waiting": len(queue) + len(leftover) - states.count("holds") - states.count("delayed"),
+            "held_since_ms": self._locks.held_since_ms(contenders[0]) if is_shown else None,
+            "queue": [self._contender(*each, viewer) for each in zip(contenders[:count], states, strict=False)],
+        }
+
+    def _contender(self, contender: Contender, state: str, viewer: Viewer) -> Answer:
+        tree = self.reads.tree
+        shown: Answer = {"name": text_of(contender.path.rpartition(b"/")[2]), "state": state}
+        if not viewer.may_read(tree, contender.path):
+            return shown
+        node = tree.nodes[contender.path]
+        stat = parsed_stat(node)
+        return shown | {
+            "token": str(contender.token),
+            "value": base64.b64encode(data_of(node)[:VALUE_BYTES_SHOWN]).decode(),
+            "session": session_id_of(stat.ephemeral_owner),
+            "since_ms": stat.ctime,
+        }
+
+    async def _lock_paths(self) -> list[bytes]:
+        reactor = self.reads.clock
+        async with self._searching:
+            began_s = reactor.seconds()
+            if began_s >= self._found_good_until_s:
+                found: set[bytes] = set()
+                ephemerals = self._ephemerals()
+                while part := list(islice(ephemerals, SLICE)):
+                    found.update(parent_of(path) for path in part if path and recipe_of(path))
+                    await self.reads.pause()
+                self._found = await self.reads.sorted_in_slices(tuple(found), list)
+                self._found_good_until_s = began_s + min(REUSE_FACTOR * (reactor.seconds() - began_s), 30.0)
+        return self._found
+
+    def _ephemerals(self) -> Iterator[bytes]:
+        """All of them, and an empty path for a session without any, so that a slice is bounded."""
+        tree = self.reads.tree
+        yield from tuple(tree.kept)
+        for session in tuple(tree.sessions.values()):
+            yield from tuple(session.ephemerals or (b"",))

@@ -1,0 +1,76 @@
+"""One znode, and a window of its children, for the web page. Revisions are strings: JavaScript rounds large numbers."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+
+from znoded.admin.ui.views import containing, tree_view
+from znoded.api.items import session_id_of, text_of, value_of
+from znoded.http.errors import bad_request
+from znoded.http.reads import SLICE, Reads
+from znoded.http.route import Answer, Call
+from znoded.tree.acl import OPEN_ACL, redacted
+from znoded.tree.znode import parsed_stat, pzxid_of
+
+#: Children in one answer.
+WINDOW = 200
+
+
+def path_of(call: Call) -> bytes:
+    """The parameter `path`, as a user typed it. Raises bad_request."""
+    path = call.text("path")
+    if not path.startswith(b"/"):
+        raise bad_request("path must begin with /", field="path")
+    return path
+
+
+class TreeViews:
+    """The views of the tree browser."""
+
+    def __init__(self, reads: Reads) -> None:
+        self.reads = reads
+
+    @tree_view
+    async def znode(self, call: Call) -> Answer:
+        """Stat, ACL and value. The value is left out if `have` is its mzxid."""
+        tree, viewer = self.reads.tree, call.viewer
+        path, node, stored_acl = self.reads.znode(path_of(call), viewer.identities)
+        acl = OPEN_ACL if stored_acl is None else stored_acl
+        stat = parsed_stat(node)
+        return {
+            "value": None if call.text("have") == b"%d" % stat.mzxid else value_of(node),
+            **_summary(node),
+            **{name: str(getattr(stat, name)) for name in ("czxid", "mzxid", "pzxid")},
+            **{name: getattr(stat, name) for name in ("ctime", "mtime", "version", "cversion", "aversion")},
+            "acl": [
+                {"perms": perms, "scheme": text_of(scheme or b""), "id": text_of(name or b"")}
+                for perms, scheme, name in (acl if tree.may_see_hashes(path, acl, viewer.identities) else redacted(acl))
+            ],
+        }
+
+    @tree_view
+    async def children(self, call: Call) -> Answer:
+        """The sorted children whose names hold `filter`, from `offset` on. Unreadable ones have only a name.
+
+        `place` is the index of the name `locate` among them.
+        """
+        tree, viewer = self.reads.tree, call.viewer
+        path, offset = path_of(call), call.number("offset") or 0
+        node = self.reads.znode(path, viewer.identities).node
+        children = tree.children.get(path, {})
+        ordered = sorted(children) if len(children) <= SLICE else await self.reads.sorted_children(path, pzxid_of(node))
+        start = len(path.rstrip(b"/")) + 1
+        found = await containing(self.reads, ordered, call.text("filter"), start)
+        self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
+        rows = [
+            {"name": text_of(child[start:]), **(_summary(tree.nodes[child]) if viewer.may_read(tree, child) else {})}
+            for child in found[offset : offset + WINDOW]
+            if child in tree.nodes
+        ]
+        place = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
+        return {"total": len(found), "offset": offset, "children": rows, "place": place}
+
+
+def _summary(node: bytes) -> Answer:
+    stat = parsed_stat(node)
+    return {"bytes": stat.data_length, "children": stat.num_children, "session": session_id_of(stat.ephemeral_owner)}

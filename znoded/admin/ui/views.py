@@ -1,0 +1,73 @@
+"""What the page's routes below `/ui/api/` share. They belong to the page and may change with it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import wraps
+from typing import Protocol, TypeVar
+
+from znoded.api import errors
+from znoded.api.read_errors import named
+from znoded.http.errors import RouteError
+from znoded.http.reads import SLICE, Reads
+from znoded.http.route import Answer, Call
+from znoded.net.wall_clock import wall_ms
+
+#: How long a read waits for the leader's confirmation before it is answered as stale.
+CONFIRM_TIMEOUT_S = 1.5
+
+
+class _Reader(Protocol):
+    reads: Reads
+
+
+Views = TypeVar("Views", bound=_Reader)
+
+
+def tree_view(view: Callable[[Views, Call], Awaitable[Answer]]) -> Callable[[Views, Call], Awaitable[Answer]]:
+    """Run a view after the read barrier, or without it if no quorum answers in time. `stale` says which."""
+
+    @wraps(view)
+    async def confirmed_if_possible(views: Views, call: Call) -> Answer:
+        try:
+            await views.reads.barrier(CONFIRM_TIMEOUT_S)
+            is_stale = False
+        except RouteError:
+            await views.reads.barrier(is_serializable=True)
+            is_stale = True
+        try:
+            return {**await view(views, call), "stale": is_stale, "now_ms": wall_ms()}
+        except errors.ApiError as error:
+            raise RouteError(error.status, error.code, str(error), error=error.body) from None
+
+    return confirmed_if_possible
+
+
+def page_error(error: RouteError) -> RouteError:
+    """In the page's routes, `error` is an object as in the native API."""
+    match error.code:
+        case "no_node" | "no_auth" if "key" in error.body:
+            nested = named(error)
+        case "auth_failed":
+            nested = errors.auth_failed(str(error))
+        case "bad_request":
+            nested = errors.bad_request(str(error), str(error.body.get("field", "")))
+        case "unavailable":
+            nested = errors.ApiError("not_serving", error.status, str(error), "Retry.")
+        case "internal":
+            nested = errors.internal()
+        case _:
+            return error
+    return RouteError(nested.status, error.code, str(error), error=nested.body)
+
+
+async def containing(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
+    """The paths that hold `text` from the offset `start` on, in any ASCII case. They are searched in slices."""
+    if not text:
+        return paths
+    text = text.lower()
+    found: list[bytes] = []
+    for first in range(0, len(paths), SLICE):
+        found += [path for path in paths[first : first + SLICE] if text in path[start:].lower()]
+        await reads.pause()
+    return found

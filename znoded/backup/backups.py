@@ -1,0 +1,173 @@
+"""Backups of a running member: a data directory on its own disk, or an archive for whoever asks."""
+
+from __future__ import annotations
+
+import errno
+import glob
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.threads import deferToThreadPool
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from znoded import __version__
+from znoded.jute.primitives import LONG
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.reactor_types import Reactor
+from znoded.tree.tables import META
+from znoded.tree.tree import Tree
+from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.replica.archive import ArchiveWriter, Header
+from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, CheckpointSource
+
+#: A member that cannot confirm within this time that it is up to date backs up what it has: that may be all there is.
+CONFIRM_S = 3.0
+#: In the data directory, for backups that cannot be put beside it.
+INNER_FOLDER = "backups"
+#: For a caller who is no operator: how many copies may be in one folder, and what each takes beside its checkpoint.
+MAX_COPIES = 10_000
+COPY_OVERHEAD_BYTES = 64 * 1024
+_NOT_WRITABLE = (errno.EROFS, errno.EACCES, errno.EPERM)
+
+log = Logger()
+
+
+class NothingToBackUp(CheckpointFailed):
+    """The member has no state yet."""
+
+
+class NoRoomForBackup(CheckpointFailed):
+    """One more copy could leave the member without room for its log."""
+
+
+class Backups:
+    """Makes the backups of one member. Its calls fail with StorageError or OSError."""
+
+    def __init__(self, reactor: Reactor, replica: Replica, tree: Tree) -> None:
+        self._reactor = reactor
+        self._replica = replica
+        self._tree = tree
+        self._one_at_a_time = DeferredLock()
+        self._last_done_s: float | None = None
+        self._failure_count = 0
+
+    def to_directory(self, is_limited: bool = False) -> Deferred[str]:
+        """Make a seed beside the data directory, or inside it if its parent is read-only. Fires with its path.
+
+        If it `is_limited`, all copies together take at most half of the room that would be free without them.
+        """
+        return self._one_at_a_time.run(self._to_directory, is_limited).addErrback(self._failed)
+
+    def to_archive(self) -> Deferred[ArchiveWriter]:
+        """Fires with the archive of a verified checkpoint. It has to be closed."""
+        return self.open_archive().addErrback(self._failed)
+
+    def open_archive(self) -> Deferred[ArchiveWriter]:
+        """As `to_archive`, for a caller that reports the outcome itself, by `done` or `failed`."""
+        return self._one_at_a_time.run(self._to_archive)
+
+    async def next_piece(self, archive: ArchiveWriter) -> bytes:
+        """`archive.next()`, in a thread."""
+        reading = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), archive.next)
+        piece: bytes = await reading.addErrback(self._failed)
+        if not piece:
+            self.done(f"sent as an archive of {archive.size_bytes} bytes")
+        return piece
+
+    def metrics(self) -> Iterator[Metric]:
+        """How the backups of this process went."""
+        yield counter("backup_failures", self._failure_count, "backups", "Backups that failed at this member", PARENT)
+        if self._last_done_s is not None:
+            text = "When this member last finished a backup"
+            yield gauge("last_backup_timestamp_seconds", self._last_done_s, "seconds since 1970", text, PARENT)
+
+    def found(self, time_s: float) -> None:
+        """A backup of this time is stored, though another member or process may have made it."""
+        self._last_done_s = max(time_s, self._last_done_s or 0)
+
+    def done(self, how: str) -> None:
+        """Count and log a backup that is complete."""
+        self._last_done_s = time.time()
+        log.info("a backup was {how}", how=how)
+
+    def failed(self, why: str) -> None:
+        """Count and log a backup that could not be made."""
+        self._failure_count += 1
+        log.error("a backup failed: {error}", error=why)
+
+    def _failed(self, failure: Failure) -> Failure:
+        self.failed(failure.getErrorMessage())
+        return failure
+
+    async def _to_directory(self, is_limited: bool) -> str:
+        await self._catch_up()
+        directory = self._replica.directory
+        beside = f"{directory.path}.backup-"
+        try:
+            if is_limited and os.access(os.path.dirname(os.path.abspath(beside)), os.W_OK):
+                await self._require_room(beside, is_limited)
+            path = await self._copy(beside)
+        except OSError as error:
+            if error.errno not in _NOT_WRITABLE:
+                raise
+            inside = os.path.join(directory.path, INNER_FOLDER, "backup-")
+            directory.files.make_directory(os.path.dirname(inside))
+            directory.files.sync_directory(directory.path)
+            await self._require_room(inside, is_limited)
+            path = await self._copy(inside)
+        self.done(f"written to {path}")
+        return path
+
+    async def _copy(self, prefix: str) -> str:
+        path = f"{prefix}{self._tree.zxid:x}"
+        await self._replica.backup(path)
+        return path
+
+    async def _require_room(self, prefix: str, counts_copies: bool) -> None:
+        folder, sizes = os.path.dirname(os.path.abspath(prefix)), []
+        if counts_copies:
+            sizes = await deferToThreadPool(self._reactor, self._reactor.getThreadPool(), _copies_bytes, prefix)
+        needed_bytes = 2 * os.path.getsize(os.path.join(self._replica.directory.state_path, DATA_FILE)) + sum(sizes)
+        advice = "move earlier backups away, or use `znoded backup FILE`, which needs no room there"
+        if len(sizes) >= MAX_COPIES:
+            raise NoRoomForBackup(f"{folder} holds {len(sizes)} backups; {advice}")
+        if shutil.disk_usage(folder).free < needed_bytes:
+            raise NoRoomForBackup(f"{folder} has less than {needed_bytes} bytes free; {advice}")
+
+    async def _to_archive(self) -> ArchiveWriter:
+        is_current = await self._catch_up()
+        source = await self._replica.backup_source()
+        try:
+            return await deferToThreadPool(self._reactor, self._reactor.getThreadPool(), _archive, source, is_current)
+        except BaseException:
+            source.close()
+            raise
+
+    def _catch_up(self) -> Deferred[bool]:
+        """Fires with True once every acknowledged write is applied here, or with False if no quorum says so."""
+        if not self._replica.has_entered or not self._replica.applied_index:
+            raise NothingToBackUp("the member has not joined its cluster yet: there is nothing to back up")
+        confirmed: Deferred[bool] = Deferred()
+        self._replica.confirm_reads(lambda is_current: None if confirmed.called else confirmed.callback(is_current))
+        return confirmed.addTimeout(CONFIRM_S, self._reactor, lambda _failure, _timeout_s: False)
+
+
+def _copies_bytes(prefix: str) -> list[int]:
+    sizes = []
+    for path in glob.glob(os.path.join(glob.escape(prefix) + "*", "state", DATA_FILE)):
+        with suppress(OSError):  # it is being moved away
+            sizes.append(os.path.getsize(path) + COPY_OVERHEAD_BYTES)
+    return sizes
+
+
+def _archive(source: CheckpointSource, is_current: bool) -> ArchiveWriter:
+    (zxid,) = LONG.unpack(dict(source.read(META))[b"zxid"])
+    created = datetime.now(UTC).isoformat(timespec="seconds")
+    return ArchiveWriter(source, Header(zxid, source.index, source.term, created, __version__, is_current))

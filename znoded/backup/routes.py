@@ -1,0 +1,67 @@
+"""Backups on request: a copy on the member's own disk, or an archive to download."""
+
+from __future__ import annotations
+
+from functools import partial
+from http import HTTPStatus
+
+from znoded.backup.backups import Backups, NoRoomForBackup, NothingToBackUp
+from znoded.http.download import Download
+from znoded.http.errors import RouteError
+from znoded.http.route import Answer, Call
+from znoded.zab_raft.errors import BackupExists, StorageError
+from znoded.zab_raft.replica.archive import ArchiveWriter
+
+#: Each holds a read transaction of the checkpoint, or a spool on its disk.
+DOWNLOADS_LIMIT = 2
+#: Any other failure is one of the disk.
+_REFUSALS: dict[type[Exception], tuple[int, str]] = {
+    BackupExists: (HTTPStatus.CONFLICT, "conflict"),
+    NothingToBackUp: (HTTPStatus.SERVICE_UNAVAILABLE, "unavailable"),
+    NoRoomForBackup: (HTTPStatus.INSUFFICIENT_STORAGE, "no_room"),
+}
+
+
+class Backup:
+    """`Backups` logs and counts each failure."""
+
+    def __init__(self, backups: Backups) -> None:
+        self._backups = backups
+        self._downloads = 0
+
+    async def copy(self, call: Call) -> Answer:
+        """Answers when the copy is there, with its path. Where it is put is not the caller's choice."""
+        try:
+            return {"path": await self._backups.to_directory(is_limited=not call.is_operator), "error": None}
+        except (StorageError, OSError) as error:
+            raise _failed(error, path=None) from None
+
+    async def download(self, call: Call) -> Download:
+        """The archive has all data, and the secret that session passwords use."""
+        if self._downloads >= DOWNLOADS_LIMIT:
+            message = f"{DOWNLOADS_LIMIT} backups are being downloaded already; retry later or use another member"
+            raise RouteError(HTTPStatus.TOO_MANY_REQUESTS, "busy", message)
+        self._downloads += 1
+        archive = None
+        try:
+            archive = await self._backups.to_archive()
+        except (StorageError, OSError) as error:
+            raise _failed(error) from None
+        finally:
+            self._downloads -= archive is None
+        return Download(partial(self._next_piece, archive), archive.size_bytes, partial(self._close, archive))
+
+    async def _next_piece(self, archive: ArchiveWriter) -> bytes:
+        try:
+            return await self._backups.next_piece(archive)
+        except StorageError as error:
+            raise _failed(error) from None
+
+    def _close(self, archive: ArchiveWriter) -> None:
+        self._downloads -= 1
+        archive.close()
+
+
+def _failed(error: Exception, **details: object) -> RouteError:
+    status, code = _REFUSALS.get(type(error), (HTTPStatus.INTERNAL_SERVER_ERROR, "backup_failed"))
+    return RouteError(status, code, str(error), **details)

@@ -1,0 +1,64 @@
+"""Shell completion that keeps a znode's name one inert argument. Any client chooses the names."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+
+from click.shell_completion import BashComplete, CompletionItem, FishComplete, add_completion_class, split_arg_string
+
+_SPECIAL = re.compile(r"[^\w/.+@%-]")
+#: These quote what they insert.
+_QUOTING_SHELLS = ("bash_complete", "zsh_complete", "fish_complete")
+
+
+class _Bash(BashComplete):
+    """Bash inserts a candidate as it is, and splits words at `:` and `=`, as in `--hosts=zk1:2181`."""
+
+    #: The part of the current word that bash does not replace.
+    _kept = ""
+    _is_in_quotes = False
+
+    def get_completion_args(self) -> tuple[list[str], str]:
+        text, count = os.environ["COMP_WORDS"], int(os.environ["COMP_CWORD"]) + 1
+        words = [*(text.split("\n") if "\n" in text else text.split(" ")), ""][:count]
+        joined: list[str] = []
+        for before, word in zip(["", *words], words, strict=False):
+            if joined and (word in (":", "=") or before in (":", "=")):
+                joined[-1] += word
+            else:
+                joined.append(word)
+        *arguments, current = ("".join(split_arg_string(word)) for word in joined)
+        replaced = "" if words[-1] in (":", "=") else words[-1]
+        self._kept = "".join(split_arg_string(joined[-1].removesuffix(replaced)))
+        self._is_in_quotes = bool(re.search(r"""(?<!\\)["']""", replaced))
+        return arguments[1:], current
+
+    def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem]:  # type: ignore[type-arg,unused-ignore]
+        items = super().get_completions(args, incomplete)
+        return [each for each in items if not (self._is_in_quotes and re.search(r"""["'$`\\!*?\[]""", each.value))]
+
+    def format_completion(self, item: CompletionItem) -> str:  # type: ignore[type-arg,unused-ignore]
+        value = item.value.removeprefix(self._kept)
+        if item.type == "plain" and not self._is_in_quotes:
+            value = _SPECIAL.sub(r"\\\\\\\g<0>", value)  # the script's `read` removes one level of backslashes
+        return f"{item.type},{value}"
+
+
+class _Fish(FishComplete):
+    """Click's script cuts a candidate at its first comma, which would name another znode."""
+
+    source_template = FishComplete.source_template.replace('string split ","', 'string split --max 1 ","')
+
+
+def register_shells() -> None:
+    """Replace Click's completion for bash and fish."""
+    add_completion_class(_Bash)
+    add_completion_class(_Fish)
+
+
+def safe_to_offer(paths: Iterable[str]) -> list[str]:
+    """Without the paths that would control the terminal, or that the running shell would not quote."""
+    is_quoted = os.environ.get("_ZNODED_COMPLETE") in _QUOTING_SHELLS
+    return sorted(path for path in paths if path.isprintable() and (is_quoted or not _SPECIAL.search(path)))

@@ -1,0 +1,185 @@
+"""`znoded serve --members N`: a cluster of processes on loopback, which starts again on its data."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import itertools
+import os
+import socket
+import time
+import tomllib
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import click
+
+from znoded.cli.output import counted, print_line, printable, warn
+from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
+from znoded.config import Config
+from znoded.config.addresses import PORT_MOST, split_address
+from znoded.config.loading import read_toml
+from znoded.config.toml_writing import to_toml
+from znoded.config.values import place_of
+from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
+from znoded.testing.local_cluster import LocalCluster, Ports
+from znoded.testing.ports import HOST, free_port
+from znoded.testing.process import Process
+
+#: So many lines of its log are shown for a member that does not start.
+LOG_LINES = 8
+
+
+def run_cluster(count: int, config: Config, directory: Path) -> None:
+    """Serve until SIGINT or SIGTERM. The listeners of `config` are member 1's. Raises ClickException."""
+    _refuse_what_members_cannot_share(config)
+    clients = _ports("--client", config.client.listen, count)
+    admins = _ports("--admin", [config.admin.listen or ""], count)
+    apis = _ports("--api", [config.api.listen], count) if config.api.listen else []
+    listeners = {"--client": clients, "--admin": admins, "--api": apis}
+    _refuse_overlap(listeners)
+    with _locked(directory), interrupted_by_sigterm():
+        peers = _stored_peer_ports(directory, count) or _unused_ports(count, [*clients, *admins, *apis])
+        _check_free({**listeners, "": peers})
+        ports = [Ports(clients[n], admins[n], peers[n], apis[n] if apis else None) for n in range(count)]
+        print(f"Starting {counted(count, 'member')}...", flush=True)
+        try:
+            with LocalCluster.on_ports(directory, ports, _common_settings(config)) as cluster:
+                _describe(cluster, apis, directory)
+                with suppress(KeyboardInterrupt):
+                    _watch(cluster)
+        except RuntimeError as error:
+            reason, *log = str(error).splitlines()
+            raise click.ClickException(printable("\n".join([reason, *log[-LOG_LINES:]]), keep="\n")) from error
+
+
+def _common_settings(config: Config) -> dict[str, Any]:
+    """With absolute paths, since each member runs in its own directory."""
+    settings = tomllib.loads(to_toml(config))
+    del settings["data_dir"]
+    for table in ("client", "admin", "api"):
+        settings.get(table, {}).pop("listen", None)
+    return settings
+
+
+def _refuse_what_members_cannot_share(config: Config) -> None:
+    own = {
+        "cluster.members": config.cell.members,
+        "cluster.listen": config.cell.listen,
+        "cluster.dynamic_file": config.cell.dynamic_file,
+        "client.tls.listen": config.client.tls_listen,
+        "admin.tls": config.admin.tls,
+        "metrics.listen": config.metrics.listen,
+        "proxy.listen": config.proxy.listen,
+        "log.dir": config.log.dir,
+        "audit.file": config.audit.file,
+        "migrate": config.migrate,
+    }
+    if keys := [key for key, value in own.items() if value]:
+        raise click.ClickException(
+            f"--members cannot be used with {', '.join(keys)}: give each member a file and a `znoded serve` of its own"
+        )
+
+
+def _ports(option: str, endpoints: Sequence[str], count: int) -> list[int]:
+    """One for each member, counted up from that of the only endpoint."""
+    place = place_of(endpoints[0]) if len(endpoints) == 1 and endpoints[0].startswith("tcp:") else None
+    if place is None or place.interface not in ("", HOST, "localhost") or place.port + count - 1 > PORT_MOST:
+        raise click.ClickException(
+            f"with --members, {option} must be one address {HOST}:PORT: the members take the ports from PORT upwards, "
+            "or any free ones for 0"
+        )
+    return list(range(place.port, place.port + count)) if place.port else _unused_ports(count, [])
+
+
+def _refuse_overlap(ports_by_option: dict[str, list[int]]) -> None:
+    for (option, ports), (other, others) in itertools.combinations(ports_by_option.items(), 2):
+        if set(ports) & set(others):
+            raise click.ClickException(
+                f"{option} takes ports {ports[0]} to {ports[-1]} and {other} {others[0]} to {others[-1]}, "
+                "one for each member: choose ports that are further apart"
+            )
+
+
+def _unused_ports(count: int, taken: Sequence[int]) -> list[int]:
+    ports: list[int] = []
+    while len(ports) < count:
+        if (port := free_port()) not in taken:
+            ports.append(port)
+    return ports
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """A second command would rewrite the files of the running members."""
+    if is_znoded_directory(str(directory)):
+        raise click.ClickException(f"{directory} holds the data of a single server: give --members another --data-dir")
+    if directory.exists() and not directory.is_dir():
+        raise click.ClickException(f"{directory} is not a directory: give another --data-dir")
+    directory.mkdir(0o700, parents=True, exist_ok=True)  # the members' files may have passwords
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            advice = "stop it, or give this one another --data-dir, --client and --admin"
+            raise click.ClickException(f"a cluster is already running in {directory}: {advice}") from None
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _stored_peer_ports(directory: Path, count: int) -> list[int]:
+    """Those of the last run, which the members' data names too. Empty if there was none."""
+    path = min(directory.glob(MEMBER_FILES), default=None)
+    if path is None:
+        return []
+    advice = f"remove {directory} to start an empty cluster"
+    try:
+        members = read_toml(str(path))["cluster"]["members"]  # type: ignore[index]
+        ports = [split_address(members[str(number)]["peer"])[1] for number in range(1, len(members) + 1)]
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise click.ClickException(f"cannot read the members' peer ports from {path}; {advice}") from error
+    if len(ports) != count:
+        raise click.ClickException(
+            f"{directory} holds a cluster of {counted(len(ports), 'member')}: "
+            f"give --members {len(ports)} or another --data-dir, or {advice}"
+        )
+    return ports
+
+
+def _check_free(ports_by_option: dict[str, list[int]]) -> None:
+    """Otherwise another server's answer on one of them could pass for a member's."""
+    with ExitStack() as held:
+        for option, ports in ports_by_option.items():
+            for port in ports:
+                try:
+                    held.enter_context(socket.create_server((HOST, port)))
+                except OSError as error:
+                    why = "it is in use" if error.errno == errno.EADDRINUSE else os.strerror(error.errno or 0)
+                    advice = f"choose other ports with {option} {HOST}:PORT" if option else "the members' data needs it"
+                    raise click.ClickException(f"cannot listen on {HOST}:{port}: {why}; {advice}") from error
+
+
+def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Path) -> None:
+    for number, member in enumerate(cluster, 1):
+        api = f", API http://{HOST}:{apis[number - 1]}/" if apis else ""
+        print_line(f"member {number}: pid {member.pid}, clients {member.address}, page {member.admin_url}/{api}")
+    print_line(f"Data and logs are in {directory}")
+    print_line(f"Clients connect to {cluster.hosts}")
+    print_line(f"The web page is at {cluster[0].admin_url}/")
+    print("Ctrl-C stops the cluster.", flush=True)
+
+
+def _watch(cluster: LocalCluster[Process]) -> None:
+    """A member that exits stays down, so that a failover and a lost quorum can be tried."""
+    running = dict(enumerate(cluster, 1))
+    while running:
+        time.sleep(SIGNAL_CHECK_S)
+        raise_if_terminated()
+        for number in [number for number, member in running.items() if not member.running]:
+            log_path = running.pop(number).log_path
+            warn(f"member {number} has exited, and stays down until this command is run again; its log is {log_path}")
+    raise click.ClickException("all members have exited")

@@ -1,0 +1,45 @@
+"""What a user may have meant by a command that does not exist."""
+
+from __future__ import annotations
+
+import re
+
+import click
+
+#: What zkCli, zkServer.sh, etcdctl, consul and the shell call our commands.
+_OTHER_NAMES = {
+    "add": "set",
+    "agent": "serve",
+    "cat": "get",
+    "del": "rm",
+    "delete": "rm",
+    "deleteall": "rm",
+    "getacl": "acl",
+    "list": "ls",
+    "ls": "list",
+    "mkdir": "create",
+    "put": "set",
+    "remove": "rm",
+    "rm": "remove",
+    "run": "serve",
+    "setacl": "acl",
+    "start": "serve",
+}
+
+
+def with_suggestion(error: click.UsageError) -> click.UsageError:
+    """The error of an unknown command in any group, with the likely names. Any other error stays as it is.
+
+    Click suggests commands only in its latest releases, and never those that are loaded on demand.
+    """
+    context, typed = error.ctx, re.match(r"No such command ['\"](.*)['\"]\.$", error.message)
+    if not (typed and context and isinstance(context.command, click.Group)):
+        return error
+    import difflib
+
+    name, names = typed[1].lower(), context.command.list_commands(context)
+    known = [each for each in (name, _OTHER_NAMES.get(name)) if each in names]
+    longer = [each for each in names if len(name) > 1 and each.startswith(name)]
+    likely = known or list(dict.fromkeys([*difflib.get_close_matches(name, names, cutoff=0.65), *longer]))[:3]
+    advice = f" Did you mean {' or '.join(map(repr, likely))}?" if likely else ""
+    return click.UsageError(error.message + advice, context)

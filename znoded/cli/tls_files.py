@@ -1,0 +1,93 @@
+"""Makes the command line's TLS contexts from the files that the server takes too: PEM, PKCS12 and JKS."""
+
+from __future__ import annotations
+
+import secrets
+import ssl
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
+from cryptography.x509 import Certificate
+
+from znoded.input_files import MAX_STORE_BYTES, read_text
+from znoded.net.key_choice import AS_CLIENT, choose_keys
+from znoded.net.key_stores import TlsFilesError, is_binary_store, load_keys, load_trusted, with_password
+
+
+def client_context(
+    ca: str | None, ca_password: str, certificate: str | None, key: str | None, password: str
+) -> ssl.SSLContext:
+    """It trusts only `ca`, or without one the system's CAs. Raises TlsFilesError."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, a trusted certificate need not be a root
+    if ca is None:
+        context.load_default_certs()
+    else:
+        with _as_file(_pem(load_trusted(ca, ca_password)) if is_binary_store(ca) else _read(ca)) as path:
+            try:
+                context.load_verify_locations(path)
+            except ssl.SSLError as error:
+                raise TlsFilesError(f"{ca} is not a PEM file of certificates, a PKCS12 or a JKS store") from error
+    if certificate is not None:
+        _load_identity(context, certificate, key, password)
+    return context
+
+
+def _load_identity(context: ssl.SSLContext, certificate: str, key: str | None, password: str) -> None:
+    if is_binary_store(certificate):
+        entry = choose_keys(load_keys(certificate, password), AS_CLIENT, datetime.now(UTC))[0]
+        password = secrets.token_hex(32)
+        encryption = BestAvailableEncryption(password.encode())
+        chain, private = (
+            _pem(entry.chain),
+            entry.private_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption),
+        )
+    else:
+        chain = _read(certificate)
+        private = _read(key) if key else chain
+
+    def load(password: str) -> None:
+        try:
+            context.load_cert_chain(chain_path, key_path, password)
+        except ssl.SSLError as error:
+            raise ValueError(error.reason) from error
+
+    with _as_file(chain) as chain_path, _as_file(private) as key_path:
+        try:
+            with_password(load, password)
+        except ValueError as error:
+            if b"-----BEGIN CERTIFICATE" not in chain:
+                cause = f"{certificate} has no certificate as PEM, and is not a PKCS12 or JKS store"
+            elif b"PRIVATE KEY-----" not in private:
+                cause = f"{key or certificate} has no private key as PEM"
+            elif "MISMATCH" in str(error):
+                cause = f"the key in {key or certificate} does not belong to {certificate}"
+            elif b"ENCRYPTED" in private:
+                cause = f"the key in {key or certificate} is encrypted, and its password is missing or wrong"
+            else:
+                cause = f"{certificate} or the key in {key or certificate} is cut short, damaged or too weak"
+            raise TlsFilesError(cause) from error
+
+
+def _read(path: str) -> bytes:
+    try:
+        text = read_text(path, fallback="latin-1", max_bytes=MAX_STORE_BYTES)
+    except OSError as error:
+        raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
+    return "".join(f"{line.strip()}\n" for line in text.splitlines()).encode()
+
+
+def _pem(certificates: Iterable[Certificate]) -> bytes:
+    return b"".join(each.public_bytes(Encoding.PEM) for each in certificates)
+
+
+@contextmanager
+def _as_file(content: bytes) -> Iterator[str]:
+    """`ssl` loads keys only from a path. The file has no name, so nothing stays behind."""
+    with tempfile.TemporaryFile() as file:
+        file.write(content)
+        file.seek(0)
+        yield f"/dev/fd/{file.fileno()}"

@@ -1,0 +1,222 @@
+"""Runs one command, and kills it with all its descendants by a deadline. Linux only.
+
+`znoded lock` starts this file as a process of its own, the watchdog, so that the deadline holds when `znoded lock` is
+killed or stopped. It therefore imports only the standard library. The watchdog reads orders from one pipe and writes
+the command's exit status to another. As a subreaper it inherits every orphan, so no descendant leaves its sight.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import math
+import os
+import select
+import signal
+import struct
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Collection
+from contextlib import suppress
+from typing import NoReturn
+
+#: A signal to pass on and whether the terminal sent it; or 0, and the times for SIGTERM and SIGKILL.
+ORDER = struct.Struct("=B?dd")
+#: From SIGTERM to SIGKILL, for what a command leaves behind and when `znoded lock` is gone.
+KILL_AFTER_S = 2.0
+#: A timeout does not count the time for which the machine is suspended, so the clock is read this often.
+CLOCK_POLL_S = 0.25
+NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128
+#: These go to the command's process group, as from a terminal. The others would end its children by accident.
+GROUP_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
+COMMAND_SIGNALS = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGWINCH)
+
+_PR_SET_CHILD_SUBREAPER = 36
+_KILL_POLL_S = 0.005
+
+
+def now_s() -> float:
+    """The clock of the deadlines, which is the same in every process."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def adopt_orphans(adopts: bool) -> None:
+    """Whether descendants whose parent exits become children of this process. Raises OSError."""
+    arguments = map(ctypes.c_ulong, (adopts, 0, 0, 0))
+    if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, *arguments):
+        raise OSError(ctypes.get_errno(), "cannot become a subreaper")
+
+
+def restore_locale() -> None:
+    """In the C locale, as under cron, Python sets LC_CTYPE for itself. The command must not inherit that."""
+    with open("/proc/self/environ", "rb") as environment:
+        given = dict(entry.partition(b"=")[::2] for entry in environment.read().split(b"\0"))
+    os.environb.pop(b"LC_CTYPE", None)
+    if b"LC_CTYPE" in given:
+        os.environb[b"LC_CTYPE"] = given[b"LC_CTYPE"]
+
+
+def descendants(spared: Collection[int] = ()) -> dict[int, int]:
+    """The id and process group of each descendant, parents first. Not the `spared` ones and their descendants."""
+    children = defaultdict(list)
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as stat:
+            _, parent, group, *_ = stat.read().rpartition(b")")[2].split()
+            children[int(parent)].append((pid, int(group)))
+    found = [(os.getpid(), 0)]
+    for pid, _ in found:
+        found += (child for child in children.pop(pid, ()) if child[0] not in spared)
+    return dict(found[1:])
+
+
+def kill_descendants(spared: Collection[int] = ()) -> None:
+    """Return when all are gone. One that this user may not kill is waited for."""
+    pause_s = _KILL_POLL_S
+    while pids := descendants(spared):
+        for pid in pids:
+            _send(pid, signal.SIGKILL)
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, CLOCK_POLL_S)
+        for pid in pids:
+            with suppress(ChildProcessError):
+                os.waitpid(pid, os.WNOHANG)
+
+
+def _send(target: int, number: int) -> None:
+    with suppress(ProcessLookupError, PermissionError):
+        os.kill(target, number)
+
+
+class _Watchdog:
+    """`group` is the process group for the command; 0 gives it one of its own."""
+
+    def __init__(self, orders: int, group: int, command: list[str]) -> None:
+        self._orders: int | None = orders
+        self._group = group
+        self._command = command
+        self._pid = 0
+        self._status: int | None = None
+        self._term_s = self._kill_s = -math.inf
+        self._child_exited, wakeup = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        signal.set_wakeup_fd(wakeup, warn_on_full_buffer=False)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        signal.pthread_sigmask(signal.SIG_SETMASK, signal.valid_signals() - {signal.SIGCHLD})
+
+    def run(self) -> int | None:
+        """The command's exit status; None if it was stopped. Returns when no descendant is left."""
+        while self._is_wanted() and now_s() >= self._term_s:
+            self._wait(math.inf)
+        if not self._is_wanted():
+            return self._status
+        self._start()
+        while self._is_wanted() and now_s() < self._term_s:
+            self._wait(self._term_s)
+            self._reap()
+        status = self._status
+        kill_s = self._kill_s if self._is_wanted() else min(self._kill_s, now_s() + KILL_AFTER_S)
+        if self._reap():
+            for pid in descendants():
+                _send(pid, signal.SIGTERM)
+            while self._reap() and now_s() < kill_s:
+                self._wait(kill_s)
+            os.close(self._tripwire)
+            kill_descendants()
+        return status
+
+    def _is_wanted(self) -> bool:
+        return self._orders is not None and self._status is None
+
+    def _start(self) -> None:
+        # When one end of this pipe closes, as when the watchdog is killed, the kernel kills the other end's owner.
+        ends = os.pipe()
+        self._tripwire = ends[1]
+        self._pid = os.fork()
+        if not self._pid:
+            _execute(self._command, self._group, ends)
+        with suppress(OSError):  # whichever of the two comes first
+            os.setpgid(self._pid, self._group)
+
+    def _wait(self, until_s: float) -> None:
+        """Until then, or until a child exits or orders come. Carries out all orders that have come."""
+        poll = select.poll()
+        poll.register(self._child_exited, select.POLLIN)
+        if self._orders is not None:
+            poll.register(self._orders, select.POLLIN)
+        poll.poll(1000 * min(max(until_s - now_s(), 0), CLOCK_POLL_S))
+        with suppress(BlockingIOError):
+            os.read(self._child_exited, 4096)
+        with suppress(BlockingIOError):
+            while self._orders is not None:
+                if order := os.read(self._orders, ORDER.size):
+                    self._obey(*ORDER.unpack(order))
+                else:
+                    self._orders = None
+
+    def _obey(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
+        if not number:
+            self._term_s, self._kill_s = term_s, kill_s
+        elif not self._pid:
+            if number != signal.SIGWINCH:
+                self._status = SIGNALLED + number
+        elif self._status is not None or (is_from_terminal and self._group):
+            pass  # the command is gone, or got the signal as `znoded lock` did
+        elif number not in GROUP_SIGNALS:
+            _send(self._pid, number)
+        elif not self._group:
+            _send(-self._pid, number)
+        else:
+            for pid, group in descendants().items():
+                if pid == self._pid or group == self._group:
+                    _send(pid, number)
+
+    def _reap(self) -> bool:
+        """Collect the children that have exited. Returns whether any is left."""
+        with suppress(ChildProcessError):
+            while (exited := os.waitpid(-1, os.WNOHANG))[0]:
+                if exited[0] == self._pid and self._status is None:
+                    code = os.waitstatus_to_exitcode(exited[1])
+                    self._status = code if code >= 0 else SIGNALLED - code
+            return True
+        return False
+
+
+def _execute(command: list[str], group: int, tripwire: tuple[int, int]) -> NoReturn:
+    """In the child: become the command, or exit as a shell does."""
+    status = NOT_EXECUTABLE
+    try:
+        os.setpgid(0, group)
+        for end in tripwire:
+            fcntl.fcntl(end, fcntl.F_SETOWN, os.getpid() if group else -os.getpid())
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        for number in signal.valid_signals():  # Python's own settings; what the caller ignores stays ignored
+            if callable(signal.getsignal(number)) or number in (signal.SIGPIPE, signal.SIGXFSZ):
+                signal.signal(number, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        libc = ctypes.CDLL(None, use_errno=True)  # unlike Python's, its execvp gives a script without `#!` to sh
+        arguments = (ctypes.c_char_p * (len(command) + 1))(*map(os.fsencode, command))
+        libc.execvp(arguments[0], arguments)
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    except OSError as error:
+        reason = error.strerror
+        if isinstance(error, FileNotFoundError):
+            status, reason = NOT_FOUND, reason if "/" in command[0] else "command not found"
+        os.write(2, os.fsencode(f"{command[0]}: {reason}\n"))
+    finally:
+        os._exit(status)
+
+
+def _main(orders: int, report: int, group: int, command: list[str]) -> None:
+    for pipe in (orders, report):
+        os.set_inheritable(pipe, False)
+    os.set_blocking(orders, False)
+    adopt_orphans(True)
+    restore_locale()
+    status = _Watchdog(orders, group, command).run()
+    with suppress(BrokenPipeError):
+        os.write(report, b"-" if status is None else b"%d" % status)
+
+
+if __name__ == "__main__":
+    _main(int(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])

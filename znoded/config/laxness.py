@@ -1,0 +1,86 @@
+"""In what a proxy lets clients do more than its upstream does. Both log it, since the proxy has all the data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from enum import IntEnum
+from typing import Any
+
+from znoded.config.addresses import is_loopback
+from znoded.config.schema import Config
+from znoded.config.tls_tables import TlsTable
+from znoded.config.values import EVERY_WORD, place_of
+
+#: Among the settings of the feed: how far the upstream is open in spite of each protection that it has.
+EXPOSURE = "exposure"
+
+
+class Reach(IntEnum):
+    """Who can connect to some listeners."""
+
+    NOBODY = 0
+    THIS_MACHINE = 1
+    NETWORK = 2
+
+
+def exposure_of(config: Config) -> dict[str, int]:
+    """For each protection of listeners that is configured, who can connect without it."""
+    tables = [table for table in (config.client.tls, config.api.tls) if table]
+    has = {
+        "TLS for clients": bool(tables),
+        "client certificates": any(table.asks_for == "need" for table in tables),
+        "admin.require": bool(config.admin.require),
+    }
+    return {name: int(reach) for name, reach in _reach_without(config).items() if has[name]}
+
+
+def laxer_than(config: Config, settings: Mapping[str, Any]) -> list[str]:
+    """The keys and protections in which `config`, which has inherited `settings`, is laxer than they are."""
+    offered = settings.get(EXPOSURE)
+    exposure = offered if isinstance(offered, dict) else {}
+    lacking = [
+        name
+        for name, reach in _reach_without(config).items()
+        if isinstance(exposure.get(name), int) and reach > exposure[name]
+    ]
+    return [*(key for key, is_laxer in _compared(config, settings) if is_laxer), *lacking]
+
+
+def _compared(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple[str, bool]]:
+    def theirs(key: str) -> set[str]:
+        value = settings.get(key)
+        return set(map(str, value)) if isinstance(value, list | tuple) else set()
+
+    auth, words = config.auth, theirs("words.allow")
+    yield "auth.skip_acl", auth.skip_acl and not settings.get("auth.skip_acl")
+    for key, own in ("auth.require", auth.require), ("auth.ensemble_names", auth.ensemble_names):
+        yield key, bool(theirs(key)) and not (own and theirs(key).issuperset(own))
+    yield "auth.superusers", not theirs("auth.superusers").issuperset(auth.superusers)
+    yield "auth.super_digest", auth.super_digest not in (None, settings.get("auth.super_digest"))
+    yield "audit.enabled", bool(settings.get("audit.enabled")) and not config.audit.enabled
+    yield "words.allow", EVERY_WORD not in words and not words.issuperset(config.words.allow)
+
+
+def _reach_without(config: Config) -> dict[str, Reach]:
+    client, api = config.client, config.api
+    ports: list[tuple[str, TlsTable | None]] = [(endpoint, None) for endpoint in client.listen]
+    ports += [(endpoint, client.tls) for endpoint in client.tls_listen]
+    if api.listen:
+        ports.append((api.listen, None if api.tls and api.tls.port_unification else api.tls))
+    return {
+        "TLS for clients": _reach(each for each, tls in ports if not (tls or each.startswith("ssl:"))),
+        "client certificates": _reach(each for each, tls in ports if not (tls and tls.asks_for == "need")),
+        "admin.require": _reach([config.admin.listen] if config.admin.listen and not config.admin.require else []),
+    }
+
+
+def _reach(endpoints: Iterable[str]) -> Reach:
+    def of(endpoint: str) -> Reach:
+        if endpoint.startswith("ssl:"):  # `place_of` would read its certificate again
+            endpoint = "tcp:0" + "".join(re.findall(r":interface=(?:\\.|[^:])*", endpoint))
+        place = place_of(endpoint)
+        is_local = is_loopback(place.interface) if place else endpoint.startswith("unix:")
+        return Reach.THIS_MACHINE if is_local else Reach.NETWORK
+
+    return max(map(of, endpoints), default=Reach.NOBODY)

@@ -1,0 +1,62 @@
+"""Protective settings that have no effect, or less than they seem to have.
+
+One refuses the start if it leaves open what it was meant to close. Where something else closes that, or the file itself
+asks for it to be open, it is a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from znoded.config.schema import Config
+from znoded.config.values import Problem, read_secret
+from znoded.input_files import secret_text
+
+_HOSTS_UNCHECKED = 'has no effect without [cluster.tls], or with client_auth = "none" there'
+
+
+def protection_problems(config: Config) -> Iterator[Problem]:
+    """Those that refuse the start."""
+    if _has_unchecked_proxy_hosts(config) and not _has_proxy_secret(config):
+        yield Problem("proxy.hosts", f"{_HOSTS_UNCHECKED}: anybody could follow as a proxy and read all data")
+    tls = config.client.tls
+    if tls and config.client.listen and not tls.listen and not tls.port_unification:
+        advice = "is empty, so no client port uses [client.tls]; give it a port, or set port_unification = true"
+        yield Problem("client.tls.listen", advice)
+
+
+def protection_warnings(config: Config) -> Iterator[str]:
+    """The others, each as a line for the log."""
+    if _has_unchecked_proxy_hosts(config):
+        yield f"proxy.hosts: {_HOSTS_UNCHECKED}; only the secret protects the feed"
+    for name, table in config.tls_tables.items():
+        if name != "cluster" and table.trusted and table.asks_for == "none":
+            yield f'{name}.tls.client_ca: has no effect, nor has a revocation list, with client_auth = "none"'
+    peers = config.cell.tls
+    if peers and peers.verify_hosts and not peers.authenticates and not config.is_proxy:
+        yield "cluster.tls.verify_hosts: a peer without a certificate is not checked (client_auth, port_unification)"
+    if open_schemes := [scheme for scheme in config.auth.require if scheme in ("digest", "ip")]:
+        yield f"auth.require: keeps nobody out, because any client can get an identity of the scheme {open_schemes[0]}"
+    if config.cell.members and not config.is_proxy and _has_one_secret_for_both(config):
+        yield "proxy.secret_file: has the members' secret, so a proxy can pass for a member"
+
+
+def _has_unchecked_proxy_hosts(config: Config) -> bool:
+    proxy = config.proxy
+    ports = [(cell.listen, cell.tls or config.cell.tls) for cell in proxy.cells.values()]
+    has_peer_port = config.cell.members and not config.is_proxy
+    tables = [tls for listen, tls in (*ports, (proxy.listen or has_peer_port, config.cell.tls)) if listen]
+    return bool(proxy.hosts) and any(tls is None or tls.asks_for == "none" for tls in tables)
+
+
+def _has_proxy_secret(config: Config) -> bool:
+    fed = [cell.secret_file for cell in config.proxy.cells.values() if cell.listen]
+    return bool(config.proxy.secret_file or config.cell.secret_file or config.cell.secret or (fed and all(fed)))
+
+
+def _has_one_secret_for_both(config: Config) -> bool:
+    own, members = config.proxy.secret_file, config.cell.secret_file
+    with suppress(ValueError):
+        return bool(own and members and secret_text(read_secret(own)) == secret_text(read_secret(members)))
+    return False

@@ -1,0 +1,107 @@
+"""The image's health check, and the uses of `zkServer.sh` and `zkCli.sh` that compose files have for theirs.
+
+A start records where the server listens, because reading the configuration would cost each check ten times as much.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import socket
+import zlib
+from contextlib import suppress
+from typing import NamedTuple
+
+from znoded.container import ContainerError
+
+TIMEOUT_S = 4
+ANSWER_BYTES_MOST = 1 << 16
+_RECORD = "listeners.json"
+
+
+class Listeners(NamedTuple):
+    """Where a probe finds the server; a port that it lacks is 0. The default is for a server with its own command."""
+
+    client_host: str = "localhost"
+    client_port: int = 2181
+    is_tls: bool = False
+    admin_host: str = "localhost"
+    admin_port: int = 0
+    is_standalone: bool = False
+
+
+def _scratch_directories() -> list[str]:
+    """With a read-only root, /dev/shm is what remains."""
+    name = f"znoded-{zlib.crc32(os.fsencode(os.environ.get('ZOO_DATA_DIR', ''))):08x}"
+    return [os.path.join(parent, name) for parent in (os.environ.get("TMPDIR") or "/tmp", "/dev/shm")]
+
+
+def scratch_directory() -> str:
+    """A directory for files that last as long as the container. Raises ContainerError."""
+    for path in _scratch_directories():
+        with suppress(OSError):
+            os.makedirs(path, 0o700, exist_ok=True)
+            if os.lstat(path).st_uid == os.geteuid():
+                return path
+    raise ContainerError("neither /tmp nor /dev/shm can be written: mount a tmpfs at /tmp")
+
+
+def record(listeners: Listeners) -> None:
+    """Tell later probes where the server listens."""
+    with open(os.path.join(scratch_directory(), _RECORD), "w") as file:
+        json.dump(listeners, file)
+
+
+def _recorded() -> Listeners:
+    for directory in _scratch_directories():
+        with suppress(OSError, ValueError), open(os.path.join(directory, _RECORD)) as file:
+            return Listeners(*json.load(file))
+    return Listeners()
+
+
+def _ask(host: str, port: int, request: bytes) -> str:
+    """The answer up to the close. An empty request only connects."""
+    try:
+        with socket.create_connection((host, port), TIMEOUT_S) as connection, connection.makefile("rb") as answer:
+            connection.sendall(request)
+            return answer.read(ANSWER_BYTES_MOST if request else 0).decode(errors="replace")
+    except OSError as error:
+        raise ContainerError(f"no answer from {host}:{port}: {error.strerror or error}") from error
+
+
+def health() -> int:
+    """0 if the server answers; a standalone one must also serve. Raises ContainerError.
+
+    A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it when not.
+    """
+    at = _recorded()
+    answer = _ask(at.client_host, at.client_port, b"" if at.is_tls else b"srvr")
+    print(answer, end="")
+    return 0 if at.is_tls or "\nMode: " in answer or (answer and not at.is_standalone) else 1
+
+
+def status() -> int:
+    """`zkServer.sh status`: prints the mode, and gives 1 unless the server serves. Raises ContainerError."""
+    at = _recorded()
+    if not at.is_tls:
+        mode = re.search(r"^Mode: (.+)$", _ask(at.client_host, at.client_port, b"srvr"), re.MULTILINE)
+    elif at.admin_port:
+        answer = _ask(at.admin_host, at.admin_port, b"GET /commands/srvr HTTP/1.0\r\nHost: localhost\r\n\r\n")
+        mode = re.search(r'"server_state": ?"([\w-]+)"', answer)
+    else:
+        raise ContainerError("zkServer.sh status needs a client port or an admin port without TLS")
+    if not mode:
+        raise ContainerError("the server runs but does not serve clients")
+    print(f"Mode: {mode[1]}")
+    return 0
+
+
+def zk_cli_arguments(arguments: list[str]) -> list[str]:
+    """The arguments of `znoded` for a read by `zkCli.sh`. Raises ContainerError for any other use."""
+    hosts = "localhost:2181"
+    if len(arguments) > 1 and arguments[0] == "-server":
+        hosts, arguments = arguments[1], arguments[2:]
+    if len(arguments) != 2 or arguments[0] not in ("ls", "get", "stat"):
+        raise ContainerError("zkCli.sh takes only [-server HOSTS] ls|get|stat PATH in this image; see `znoded --help`")
+    return [*arguments, "--hosts", hosts]

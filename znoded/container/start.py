@@ -1,0 +1,177 @@
+"""What comes before the container's command: its user, zoo.cfg and `myid`, and a look at the volumes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from contextlib import ExitStack, suppress
+
+from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
+from znoded.config.values import place_of
+from znoded.config.zoo_cfg.servers import WILDCARDS
+from znoded.config.zoo_cfg.sources import SCRIPTS
+from znoded.container import ContainerError, probes, user, volumes, warn
+from znoded.container.variables import FOR_ZOO_CFG, Variables
+from znoded.input_files import read_text
+
+
+def prepare_server(options: list[str]) -> list[str]:
+    """Returns the options of `znoded serve`, with `options` among them. Raises ContainerError and OSError."""
+    variables = Variables(os.environ)
+    if _has_former_volume(variables):
+        user.leave_root(user.FORMER)
+        warn(f"the volume at {os.path.dirname(volumes.FORMER_DATA_DIR)} is used, and the ZOO_ variables are not")
+        return [f"--data-dir={volumes.FORMER_DATA_DIR}", "--client=tcp:2181", *options]
+    for name in variables.unknown():
+        warn(f"{name} has no effect")
+    user.leave_root(user.ZOOKEEPER, _volumes(variables))
+    with ExitStack() as undo:  # a refused value must not stay in a volume, where it would win over the corrected one
+        path = _provide_zoo_cfg(variables, undo)
+        config = _load(path, variables, undo)
+        _check_volumes(config, variables)
+        undo.pop_all()
+    probes.record(_listeners(config))
+    return [f"--zoo-cfg={path}", *options]
+
+
+def prepare_program(name: str, arguments: list[str]) -> None:
+    """For any other command. A shell stays root, and may add to zoo.cfg before it starts the server."""
+    variables = Variables(os.environ)
+    if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
+        user.leave_root(user.FORMER)
+    elif name == "znoded":
+        user.leave_root(user.ZOOKEEPER, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
+    elif not _has_former_volume(variables):
+        with suppress(OSError):  # it exists, or the server's start will find another place for it
+            _create(_own_zoo_cfg(variables), _zoo_cfg_text(variables), ExitStack())
+
+
+def _volumes(variables: Variables) -> list[str]:
+    return [variables.data_dir, variables.data_log_dir, variables.log_dir]
+
+
+def _own_zoo_cfg(variables: Variables) -> str:
+    return os.path.join(variables.conf_dir, "zoo.cfg")
+
+
+def _has_former_volume(variables: Variables) -> bool:
+    """Whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's."""
+    if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)):
+        return False
+    if any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir))):
+        return False
+    is_mounted = os.path.isdir(os.path.dirname(volumes.FORMER_DATA_DIR)) and volumes.is_kept(volumes.FORMER_DATA_DIR)
+    return is_mounted or volumes.has_data(volumes.FORMER_DATA_DIR)
+
+
+def _zoo_cfg_text(variables: Variables) -> str:
+    stored = _stored_id(variables.data_dir)
+    has_log_dir = volumes.is_for_the_log(variables.data_log_dir, variables.data_dir)
+    return variables.zoo_cfg(variables.my_id() if stored is None else stored, has_log_dir)
+
+
+def _stored_id(data_dir: str) -> int | None:
+    with suppress(OSError, ValueError):
+        return int(read_text(os.path.join(data_dir, "myid")))
+    return None
+
+
+def _create(path: str, text: str, undo: ExitStack) -> None:
+    """Write a new file so that a crash leaves all of it or nothing. Raises OSError, also if it exists."""
+    if os.path.lexists(path):
+        raise FileExistsError(path)
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    temporary = os.path.join(os.path.dirname(path), f".znoded-{os.urandom(8).hex()}")
+    with open(temporary, "x", encoding="utf-8", errors="surrogateescape") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
+    os.rename(temporary, path)
+    undo.callback(os.unlink, path)
+
+
+def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
+    """The path of zoo.cfg. As in ZooKeeper's image, one that exists wins over the variables."""
+    path = _own_zoo_cfg(variables)
+    if os.path.lexists(path):
+        _warn_of_overruled_variables(path, variables)
+        return path
+    text = _zoo_cfg_text(variables)
+    with suppress(OSError):
+        _create(path, text, undo)
+        return path
+    scratch = probes.scratch_directory()
+    for name in (*SCRIPTS, "zoo.cfg"):
+        with suppress(FileNotFoundError):
+            os.unlink(os.path.join(scratch, name))
+    for name in SCRIPTS:  # they are looked for beside zoo.cfg, and may switch protections on
+        os.symlink(os.path.abspath(os.path.join(variables.conf_dir, name)), os.path.join(scratch, name))
+    os.environ.setdefault("ZOOCFGDIR", variables.conf_dir)
+    _create(path := os.path.join(scratch, "zoo.cfg"), text, undo)
+    return path
+
+
+def _warn_of_overruled_variables(path: str, variables: Variables) -> None:
+    with suppress(OSError, ContainerError):
+        if read_text(path).startswith(_zoo_cfg_text(variables)):
+            return
+    if given := [name for name in FOR_ZOO_CFG if variables.get(name)]:
+        warn(f"{path} exists, so it counts in place of {', '.join(given)}")
+
+
+def _load(path: str, variables: Variables, undo: ExitStack) -> Config:
+    """Add `myid` and the defaults of ZooKeeper's image to a zoo.cfg, and read it."""
+    with suppress(OSError, ValueError):  # `load_zoo_cfg` names these
+        found = zoo_cfg.read(path, {}, os.environ)
+        defaults = ["-Dzookeeper.admin.serverAddress=0.0.0.0"] if found.result("admin.listen") else []
+        defaults += [f"-Dzookeeper.log.dir={variables.log_dir}"] if found.result("audit.file") else []
+        # Of all variables with flags this one is read first, so any setting of the user wins.
+        os.environ["JAVA_TOOL_OPTIONS"] = " ".join([*defaults, os.environ.get("JAVA_TOOL_OPTIONS", "")])
+        if data_dir := found.result("data_dir"):
+            _provide_my_id(data_dir, variables, undo)
+    try:
+        return load_zoo_cfg(path)[0]
+    except ConfigError as error:
+        raise ContainerError(str(error)) from error
+
+
+def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None:
+    path = os.path.join(data_dir, "myid")
+    try:
+        _create(path, f"{variables.my_id()}\n", undo)
+    except FileExistsError:
+        if variables.get("ZOO_MY_ID") and _stored_id(data_dir) != variables.my_id():
+            warn(f"{path} exists, so it counts in place of ZOO_MY_ID, which differs")
+    except OSError as error:
+        raise ContainerError(
+            f"user {os.geteuid()} cannot write to {data_dir}: {error.strerror}; give the volume to that user"
+        ) from error
+
+
+def _check_volumes(config: Config, variables: Variables) -> None:
+    """Never start empty beside a volume with data."""
+    used = [path for path in (config.data_dir, config.log.dir) if path]
+    if others := " and ".join(volumes.passed_over(used, (variables.data_dir, variables.data_log_dir))):
+        if not any(map(volumes.has_data, used)):
+            raise ContainerError(
+                f"there is data in {others}, but the server would start empty in {config.data_dir}: mount that volume "
+                "there, or name it in ZOO_DATA_DIR and ZOO_DATA_LOG_DIR (in a zoo.cfg: dataDir and dataLogDir)"
+            )
+        warn(f"the data in {others} is not served: the server uses {' and '.join(used)}")
+    if config.log.dir and volumes.is_kept(config.data_dir) and not volumes.is_kept(config.log.dir):
+        warn(f"{config.log.dir} is not on a named volume, and the server cannot start without the log in it")
+
+
+def _listeners(config: Config) -> probes.Listeners:
+    admin = [config.admin.listen] if config.admin.listen and not config.admin.tls else []
+    client_host, client_port = _address([*config.client.listen, *config.client.tls_listen])
+    admin_host, admin_port = _address(admin)
+    return probes.Listeners(
+        client_host, client_port, not config.client.listen, admin_host, admin_port, not config.cell.members
+    )
+
+
+def _address(endpoints: Iterable[str]) -> tuple[str, int]:
+    for place in filter(None, map(place_of, endpoints)):
+        return "127.0.0.1" if place.interface in WILDCARDS else place.interface, place.port
+    return "", 0

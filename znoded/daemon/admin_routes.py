@@ -1,0 +1,152 @@
+"""Every route of the admin listener, who may call it and where it runs; and the objects that handle them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from prometheus_client.registry import Collector
+
+from znoded.access.operator import OperatorAccess
+from znoded.admin.alarms import AlarmRoutes
+from znoded.admin.metrics import Metrics
+from znoded.admin.sessions import Sessions, expire_error
+from znoded.admin.status import LookAtReadiness, Status
+from znoded.admin.ui.cluster import ClusterView
+from znoded.admin.ui.locks import LockViews
+from znoded.admin.ui.page import Page
+from znoded.admin.ui.tenants import TenantViews
+from znoded.admin.ui.tree import TreeViews
+from znoded.admin.ui.views import page_error
+from znoded.admin.znodes import Znodes
+from znoded.api.locks import Locks
+from znoded.backup.routes import Backup
+from znoded.config import Config
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.native_api import api_backend
+from znoded.http.gate import Access, Gate
+from znoded.http.route import Route, RunsOn
+from znoded.http.router import Router
+from znoded.member.leader_routes import Leader
+from znoded.member.membership_routes import Members
+from znoded.migrate.in_place.routes import InPlace
+from znoded.migrate.routes import STEPS as MIGRATION_STEPS
+from znoded.migrate.routes import Migration, migration_error
+from znoded.proxy.cells.operators import Cells
+from znoded.status.commands import BY_NAME
+from znoded.tenants.metrics import usage_of
+from znoded.tenants.routes import STEPS as MOVE_STEPS
+from znoded.tenants.routes import Moves
+
+PROBE, STATUS, CLIENT, OPERATOR = Access.PROBE, Access.STATUS, Access.CLIENT, Access.OPERATOR
+ALL, SERVER, CLUSTER_MEMBER, PROXY = RunsOn.ALL, RunsOn.SERVER, RunsOn.CLUSTER_MEMBER, RunsOn.PROXY
+_PATH_COMMANDS = [name for name, command in BY_NAME.items() if command.shows_paths]
+
+ROUTES = (
+    Route("GET", "/healthz", Status.health, PROBE, ALL),
+    Route("GET", "/readyz", Status.readiness, PROBE, ALL),
+    Route("GET", "/metrics", Metrics.scrape, STATUS, ALL),
+    Route("GET", "/commands", Status.commands, STATUS, ALL),
+    Route("GET", "/commands/*", Status.command, STATUS, ALL),
+    *(Route("GET", f"/commands/{name}", Status.command, CLIENT, ALL) for name in _PATH_COMMANDS),
+    Route("GET", "/proxies", Status.proxies, STATUS, ALL),
+    # The tree and its sessions
+    Route("GET", "/znode", Znodes.znode, CLIENT, ALL),
+    Route("GET", "/znode/children", Znodes.children, CLIENT, ALL),
+    Route("GET", "/znode/history", Znodes.history, CLIENT, ALL),
+    Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
+    Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
+    # The cluster
+    Route("GET", "/members", Members.show, STATUS, CLUSTER_MEMBER),
+    Route("POST", "/members", Members.change, OPERATOR, CLUSTER_MEMBER),
+    Route("POST", "/leader/transfer", Leader.transfer, OPERATOR, SERVER),
+    Route("GET", "/alarms", AlarmRoutes.show, STATUS, ALL),
+    Route("POST", "/alarms/clear", AlarmRoutes.clear, OPERATOR, SERVER),
+    Route("POST", "/backup", Backup.copy, CLIENT, SERVER),
+    Route("GET", "/backup", Backup.download, OPERATOR, SERVER),
+    # Migration from ZooKeeper, and moving a tenant
+    Route("GET", "/migration", Migration.status, STATUS, SERVER, reword=migration_error),
+    Route("GET", "/migration/verify", Migration.verify, CLIENT, SERVER, reword=migration_error),
+    Route("GET", "/migration/snapshot", Migration.snapshot, OPERATOR, SERVER, reword=migration_error),
+    *(
+        Route("POST", f"/migration/{name}", Migration.step, OPERATOR, SERVER, reword=migration_error)
+        for name in MIGRATION_STEPS
+    ),
+    Route("POST", "/migration/in-place/look", InPlace.look, OPERATOR, SERVER, is_quiet=True),
+    Route("POST", "/migration/in-place/board", InPlace.set_board, OPERATOR, SERVER),
+    Route("POST", "/migration/in-place/take-ports", InPlace.take_ports, OPERATOR, SERVER),
+    Route("POST", "/migration/in-place/release-ports", InPlace.release_ports, OPERATOR, SERVER),
+    Route("POST", "/migration/in-place/stop", InPlace.stop, OPERATOR, SERVER),
+    Route("POST", "/tenant-move/status", Moves.status, OPERATOR, SERVER, is_quiet=True),
+    Route("POST", "/tenant-move/survey", Moves.survey, OPERATOR, SERVER, is_quiet=True),
+    Route("POST", "/tenant-move/piece", Moves.piece, OPERATOR, SERVER),
+    Route("POST", "/tenant-move/drain", Moves.drain, OPERATOR, SERVER),
+    *(Route("POST", f"/tenant-move/{name}", Moves.step, OPERATOR, SERVER) for name in MOVE_STEPS),
+    # The web page
+    Route("GET", "/", Page.index, STATUS, ALL),
+    Route("GET", "/ui", Page.folder, STATUS, ALL),
+    Route("GET", "/ui/", Page.folder, STATUS, ALL),
+    Route("GET", "/ui/*", Page.file, STATUS, ALL),
+    Route("GET", "/ui/api/cluster", ClusterView.cluster, CLIENT, ALL, reword=page_error),
+    Route("GET", "/ui/api/znode", TreeViews.znode, CLIENT, ALL, reword=page_error),
+    Route("GET", "/ui/api/children", TreeViews.children, CLIENT, ALL, reword=page_error),
+    Route("GET", "/ui/api/locks", LockViews.locks, CLIENT, ALL, reword=page_error),
+    Route("GET", "/ui/api/lock", LockViews.lock, CLIENT, ALL, reword=page_error),
+    Route("GET", "/ui/api/tenants", TenantViews.tenants, CLIENT, ALL, reword=page_error),
+)
+#: At a proxy with several cells, these come on top of the default cell's. Each cell's own are below `/cells/NAME`.
+CELLS_ROUTES = (
+    Route("GET", "/", Cells.default_page, STATUS, PROXY),
+    Route("GET", "/readyz", Cells.readiness, PROBE, PROXY),
+    Route("GET", "/cells", Cells.show, STATUS, PROXY),
+    Route("GET", "/cells/*", Cells.page, STATUS, PROXY),
+)
+
+
+def member_router(config: Config, access: OperatorAccess, handlers: Sequence[object]) -> Router:
+    """The router of a standalone server or a member of a cluster."""
+    process = CLUSTER_MEMBER if config.cell.members else RunsOn.STANDALONE
+    return Router(ROUTES, handlers, process, Gate(lambda: config, access))
+
+
+def proxy_router(proxy: FrontEnd[Any], metrics: Collector, readiness: LookAtReadiness) -> Router:
+    """The router of a proxy, or of one cell of a proxy with several."""
+    return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy))
+
+
+def cells_router(cells: Cells, proxies: Mapping[str, FrontEnd[Any]], metrics: Collector) -> Router:
+    """The default cell's routes are also at the root, where the `znoded` command looks for them."""
+    mounts = {f"/cells/{name}": proxy_router(each, metrics, each.role.readiness) for name, each in proxies.items()}
+    proxy = proxies[cells.default.name]
+    handlers = [cells, *front_end_handlers(proxy, metrics, proxy.role.readiness)]
+    return Router((*ROUTES, *CELLS_ROUTES), handlers, PROXY, _gate(proxy), mounts)
+
+
+def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: LookAtReadiness) -> list[object]:
+    """Those of the routes that run on every process."""
+    backend = api_backend(front_end)  # never started, so it cannot write
+    reads, words, config = backend.reads, front_end.words, front_end.config
+    number = None if config.is_proxy else config.member
+    return [
+        Status(words, readiness),
+        Metrics(metrics),
+        AlarmRoutes(reads, front_end.alarms),
+        Znodes(reads),
+        Sessions(
+            reads,
+            front_end.sessions,
+            words if config.client.workers else None,
+            number,
+            lambda command: front_end.backend.propose([command]),
+        ),
+        Page(),
+        ClusterView(words, reads.tree, front_end.sessions, lambda: front_end.backend.writable),
+        TreeViews(reads),
+        LockViews(reads, Locks(backend)),
+        TenantViews(reads, partial(usage_of, front_end.tenancy)),
+    ]
+
+
+def _gate(proxy: FrontEnd[Any]) -> Gate:
+    return Gate(lambda: proxy.config, OperatorAccess(None, lambda: proxy.config.auth))

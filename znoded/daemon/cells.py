@@ -1,0 +1,131 @@
+"""Assembles a proxy with several cells, behind shared ports. No cell waits for another."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import partial
+
+from twisted.internet.defer import Deferred
+from twisted.internet.error import CannotListenError
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.several_cells import cell_config, default_cell
+from znoded.daemon.admin_routes import cells_router
+from znoded.daemon.common_features import Workers, admin_listener, port, process_features, proxy_port, slow_log
+from znoded.daemon.features import Feature, drain_features, metrics_of, start_features, stop_features
+from znoded.daemon.front_end import FrontEnd, Hosting
+from znoded.daemon.native_api import api_backend
+from znoded.daemon.proxy import Proxy, assemble_proxy
+from znoded.daemon.service import Process
+from znoded.metrics.metric import Metric
+from znoded.net.reactor_types import Reactor
+from znoded.net.tls import TlsFilesError
+from znoded.proxy.cells.api import SharedSite
+from znoded.proxy.cells.cell import Cell
+from znoded.proxy.cells.operators import Cells, CellsOperators
+from znoded.proxy.cells.router import Router
+from znoded.proxy.upstream import Upstream
+from znoded.server.admission import Occupancy
+from znoded.status.slow_log import measured_requests
+
+log = Logger()
+
+
+def assemble_cells(
+    config: Config, reactor: Reactor, next_hosting: Callable[[], Hosting], assemble: Callable[[Config, Hosting], Proxy]
+) -> tuple[Router, dict[str, Proxy]]:
+    """The router, and the proxy of each cell. `next_hosting()` has to give the same listeners each time."""
+    proxies: dict[str, Proxy] = {}
+    occupancy = Occupancy(config.limits.connections)
+
+    def make_cell(name: str, router: Router) -> Cell:
+        is_default = name == default_cell(config)
+        hosting = replace(next_hosting(), has_own_ports=is_default, router=router, cell_name=name, occupancy=occupancy)
+        proxy = proxies[name] = assemble(cell_config(config, name), hosting)
+        its = proxy.front_end
+        return Cell(
+            name,
+            its.state,
+            its.availability,
+            its.connections,
+            its.backend,
+            proxy.health,
+            its.words.server,
+            proxy.status,
+        )
+
+    return Router(config, reactor, make_cell), proxies
+
+
+def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Feature]:
+    """It counts as started when the client ports are open. `own_keys` are not inherited from the cells."""
+    config, reactor = process.config, process.reactor
+    workers = Workers(config, reactor)
+    listening: Deferred[None] = Deferred()
+    router, proxies = assemble_cells(
+        config,
+        reactor,
+        lambda: replace(workers.hosting(), on_listening=partial(listening.callback, None)),
+        lambda its_config, hosting: assemble_proxy(its_config, reactor, own_keys, hosting=hosting),
+    )
+    front_ends = {name: proxy.front_end for name, proxy in proxies.items()}
+    endpoint = config.api.listen
+    site = SharedSite(router, lambda cell: api_backend(front_ends[cell.name])) if endpoint else None
+
+    def api_metrics_of(cell: Cell) -> Iterator[Metric]:
+        if site:
+            yield from site.metrics_of(cell)
+
+    first = [*process_features(process), Feature(may_wait=lambda: True)]
+    features = [
+        *workers.around(list(front_ends.values()), router.start, lambda: list(site.open_channels) if site else []),
+        Feature(stop=router.stop),
+        *([Feature(stop=site.stop, metrics=[site.metrics])] if site else []),
+        *(
+            _in_background(process, _cell_features(process, cell, front_ends[name], site))
+            for name, cell in router.cells.items()
+        ),
+        Feature(start=lambda: listening),
+        *([port(partial(site.listen, endpoint))] if site and endpoint else []),
+    ]
+    operators = CellsOperators(router, reactor, api_metrics_of, *metrics_of(first), *metrics_of(features))
+    routes = cells_router(Cells(router, reactor, workers.fault), front_ends, operators.collector)
+    return [*first, admin_listener(operators, routes), *features]
+
+
+def _cell_features(
+    process: Process, cell: Cell, front_end: FrontEnd[Upstream], site: SharedSite | None
+) -> list[Feature]:
+    feed_port = proxy_port(front_end)
+
+    async def listen_for_proxies() -> None:
+        try:
+            await feed_port.start()
+        except (CannotListenError, TlsFilesError) as error:  # perhaps days after the start, with other cells in use
+            log.error("no proxy can follow cell {cell} here until a restart: {error}", cell=cell.name, error=error)
+
+    return [
+        Feature(start=front_end.start),
+        slow_log(process.reactor, lambda: measured_requests(front_end.stats, process.config)),
+        Feature(start=lambda: site.add(cell) if site else None),
+        Feature(start=process.garbage.freeze),
+        replace(feed_port, start=listen_for_proxies),
+    ]
+
+
+def _in_background(process: Process, features: list[Feature]) -> Feature:
+    """Features whose start nothing waits for: the upstream may never come."""
+    starting: list[Deferred[None]] = []
+
+    def start() -> None:
+        starting.append(Deferred.fromCoroutine(start_features(features)).addErrback(process.failed))
+
+    async def stop() -> None:
+        for each in starting:
+            each.cancel()
+            await each
+        await stop_features(features)
+
+    return Feature(start, stop, partial(drain_features, features))

@@ -1,0 +1,147 @@
+"""The features that members and proxies both have."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
+
+from znoded.access import kerberos
+from znoded.admin.listeners import OperatorListeners
+from znoded.api.metrics import api_metrics
+from znoded.api.site import ApiSite
+from znoded.config import Config
+from znoded.daemon.features import Feature
+from znoded.daemon.front_end import FrontEnd, Hosting, stop_all
+from znoded.daemon.native_api import api_backend
+from znoded.daemon.service import Process
+from znoded.http.router import Router
+from znoded.net.listen import Listener, reached_at
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.feed.listener import listen_for_proxies
+from znoded.proxy.workers.pool import Pool
+from znoded.server.drain import Drainable
+from znoded.server.listeners import Listeners
+from znoded.status.four_letter_words import Words
+from znoded.status.process import garbage_metrics
+from znoded.status.server_status import ServerStatus
+from znoded.status.slow_log import SlowLog
+
+
+def process_features(process: Process) -> list[Feature]:
+    """Those that come before any listener."""
+    garbage, keys = process.garbage, process.config.auth.kerberos
+    collector = Feature(garbage.start, garbage.stop, metrics=[partial(garbage_metrics, garbage)])
+    return [collector, Feature(start=partial(kerberos.prepare, keys))] if keys else [collector]
+
+
+def admin_listener(operators: OperatorListeners, router: Router) -> Feature:
+    start = partial(operators.open, router)
+    return Feature(start, operators.close, disconnect=operators.abort_connections, announce=operators.announce)
+
+
+def slow_log(reactor: Reactor, measured: Callable[[], Any]) -> Feature:
+    log = SlowLog(reactor, measured)
+    return Feature(log.start, log.stop)
+
+
+def port(listen: Callable[[], Awaitable[Listener | None]]) -> Feature:
+    """A listener, which a drain closes at once."""
+    listeners: list[Listener] = []
+    closing: list[Deferred[Any]] = []
+
+    async def start() -> None:
+        listeners.extend(filter(None, [await listen()]))
+
+    def close() -> None:
+        while listeners:
+            closing.append(maybeDeferred(listeners.pop().stopListening))
+
+    async def stop() -> None:
+        close()
+        while closing:
+            await closing.pop()
+
+    return Feature(start, stop, drain=close)
+
+
+def proxy_port(front_end: FrontEnd[Any]) -> Feature:
+    return port(lambda: listen_for_proxies(front_end.reactor, front_end.config, front_end.feed))
+
+
+def native_api(front_end: FrontEnd[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
+    """The feature, and its open connections. The site is made at the start, with the limits that a proxy inherits."""
+    site: ApiSite | None = None
+
+    async def listen() -> Listener | None:
+        nonlocal site
+        if not (endpoint := front_end.config.api.listen):
+            return None
+        site = ApiSite(api_backend(front_end))
+        site.start()
+        return await site.listen(endpoint)
+
+    async def stop() -> None:
+        await listener.stop()
+        if site:
+            await site.stop()
+
+    def disconnect() -> None:
+        if site:
+            site.abort_connections()
+
+    listener = port(listen)
+    feature = Feature(listener.start, stop, listener.drain, disconnect, metrics=[lambda: api_metrics(site)])
+    return feature, lambda: list(site.open_channels) if site else []
+
+
+class Workers:
+    """The pool of a process, if `client.workers` asks for one, and what that means for the process' front ends."""
+
+    def __init__(self, config: Config, reactor: Reactor) -> None:
+        self._pool = Pool(reactor, config) if config.client.workers else None
+        self._listeners = self._pool.listeners if self._pool else Listeners(reactor)
+
+    def hosting(self) -> Hosting:
+        """For the front end that is assembled next."""
+        if (pool := self._pool) is None:
+            return Hosting(self._listeners)
+
+        def make_words(front_end: FrontEnd[Any], status: ServerStatus) -> Words:
+            return pool.add_cell(front_end.state, front_end.availability, front_end.feed, status)
+
+        return Hosting(self._listeners, make_words=make_words, mark=pool.mark, publish_index=pool.next_publisher())
+
+    def fault(self) -> str:
+        """Why the process is not ready, if its front ends are."""
+        return self._pool.fault if self._pool else ""
+
+    def readiness(self, front_end: FrontEnd[Any]) -> Callable[[], Deferred[str]]:
+        return lambda: front_end.role.readiness().addCallback(lambda fault: fault or self.fault())
+
+    def around(
+        self,
+        front_ends: Sequence[FrontEnd[Any]],
+        start: Callable[[], Any],
+        api_connections: Callable[[], Iterable[Drainable]],
+    ) -> list[Feature]:
+        """The front ends as a feature. Workers start before them, and stop before them too: writes need an answer."""
+        first, *others = front_ends
+        serving = Feature(start, partial(stop_all, front_ends), lambda: first.drain(api_connections(), others))
+        if (pool := self._pool) is None:
+            return [replace(serving, announce=self._announce)]
+
+        def drain() -> Deferred[Any]:
+            own = serving.drain()
+            return gatherResults([own, pool.drain()] if first.availability.is_draining else [own])
+
+        own_ports = Feature(serving.start, serving.stop, announce=self._announce)
+        return [Feature(start=pool.start), own_ports, Feature(stop=pool.stop, drain=drain)]
+
+    def _announce(self) -> Iterator[str]:
+        for how, addresses in (("", self._listeners.plain_addresses), (" with TLS", self._listeners.tls_addresses)):
+            if addresses:
+                yield f"Clients connect{how} to {','.join(map(reached_at, addresses))}"

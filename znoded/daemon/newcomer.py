@@ -1,0 +1,54 @@
+"""Chooses the features of `twistd znoded`: a member's, or a proxy's while the cluster does not list this server."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from znoded.config.inherited import INHERITED
+from znoded.daemon.features import Feature
+from znoded.daemon.front_end import FrontEnd
+from znoded.daemon.member import member_features
+from znoded.daemon.proxy import proxy_features
+from znoded.daemon.service import Process
+from znoded.proxy.newcomer import Guest, Unlisted, as_proxy
+from znoded.proxy.upstream import Upstream
+from znoded.zab_raft.replica.replica import Replica
+
+_UNLISTED = (
+    "this server is not in the cluster's membership, and serves as a proxy, without a vote, until it is added: "
+    "restart the members with the new list, or use `znoded members add` or reconfig"
+)
+
+
+class MemberOrGuest:
+    """`features` is for `ServerService`, which asks again after each restart within the process."""
+
+    def __init__(self, zoo_cfg: str | None) -> None:
+        self._zoo_cfg = zoo_cfg
+        self._is_guest = False
+
+    def features(self, process: Process) -> list[Feature]:
+        """A guest goes by its own file, as it will as a member."""
+        if self._is_guest:
+            guest = replace(process, config=as_proxy(process.config))
+            return proxy_features(guest, INHERITED, partial(self._watch_guest, process))
+        return member_features(process, self._zoo_cfg, partial(self._watch_member, process))
+
+    def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:
+        def is_waiting() -> bool:
+            """With data of its own, such as a backup, it must not seem to serve that."""
+            return replica.waits_for_peers and replica.directory.meta.seed is None
+
+        watch = Unlisted(process.config, process.reactor, is_waiting, partial(self._switch, process, _UNLISTED))
+        return [Feature(watch.start, watch.stop)]
+
+    def _watch_guest(self, process: Process, proxy: FrontEnd[Upstream]) -> list[Feature]:
+        watch = Guest(process.config.member, process.reactor, proxy.tree, proxy.backend, partial(self._switch, process))
+        return [Feature(watch.start, watch.stop)]
+
+    def _switch(self, process: Process, why: str) -> None:
+        def switch() -> None:
+            self._is_guest = not self._is_guest
+
+        process.restart(why, switch)

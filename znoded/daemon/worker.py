@@ -1,0 +1,65 @@
+"""Assembles the front end of a worker: a proxy that follows its parent, and that clients cannot tell from it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from znoded.config import Config
+from znoded.config.proxy_file import HISTORY_BYTES
+from znoded.daemon.front_end import Hosting
+from znoded.daemon.proxy import Proxy, assemble_proxy
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.feed.wire import index_of
+from znoded.proxy.link import Route
+from znoded.proxy.workers.progress import ParentFeed
+from znoded.status.four_letter_words import Words
+from znoded.status.server_status import ServerStatus
+
+#: What the log calls a worker's upstream.
+PARENT = "parent"
+
+#: Asks the parent a word with its argument, and calls the third with the answer.
+Relay = Callable[[bytes, bytes, Callable[[bytes], None]], None]
+
+
+def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:
+    """`config` is that of the parent's front end. All inherited keys are taken from there."""
+
+    def applied_index() -> int:
+        return index_of(worker.front_end.tree)
+
+    def catch_up() -> None:
+        if worker.front_end.backend.reaches_leader:
+            feed.catch_up(applied_index)
+
+    hosting = replace(hosting, catch_up=catch_up, make_words=lambda _front_end, status: _RelayedWords(status, relay))
+    worker = assemble_proxy(
+        _as_worker(config),
+        reactor,
+        route=Route(feed.connect),
+        hosting=hosting,
+        is_worker=True,
+        shows_members=not config.is_proxy,
+    )
+    return worker
+
+
+def _as_worker(config: Config) -> Config:
+    return replace(
+        config,
+        client=replace(config.client, workers=0),
+        api=replace(config.api, listen=None),
+        proxy=replace(config.proxy, upstream=(PARENT,), listen=None),
+        history=replace(config.history, bytes=min(config.history.bytes, HISTORY_BYTES)),
+        migrate=None,
+    )
+
+
+class _RelayedWords(Words):
+    def __init__(self, server: ServerStatus, relay: Relay) -> None:
+        super().__init__(server, ())
+        self._relay = relay
+
+    def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
+        self._relay(word, argument, then)

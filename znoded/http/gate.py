@@ -1,0 +1,157 @@
+"""The access rules of the routes. docs/security.md has them as a table."""
+
+from __future__ import annotations
+
+import hmac
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum, auto
+from http import HTTPStatus
+
+from znoded.access.auth import AuthFailed
+from znoded.access.kerberos import KerberosFailure
+from znoded.access.logins import sasl_identities
+from znoded.access.operator import TOKEN_FILE, OperatorAccess, password_credentials
+from znoded.access.viewer import Viewer, Viewers
+from znoded.config import Config
+from znoded.http.errors import RouteError
+from znoded.net.hosts import is_known, is_private, name_of
+from znoded.net.http import LimitedRequest
+from znoded.tree.acl import SUPER, digest_id
+
+#: What each scheme of `admin.require` is called in a refusal, with the option of the `znoded` command.
+HOW = {
+    "digest": "a digest user (--auth digest:USER:PASSWORD)",
+    "sasl": "a SASL user (--auth sasl:USER:PASSWORD)",
+    "kerberos": "a Kerberos ticket (--auth kerberos)",
+    "x509": "a client certificate (--admin-cert FILE)",
+    "token": "this member's operator token (--data-dir DIRECTORY)",
+}
+MAX_NAME_CHARACTERS = 200
+
+
+class Access(Enum):
+    """Who may call a route. Each rule but the first includes the login of `admin.require`."""
+
+    #: Whoever reaches the listener.
+    PROBE = auto()
+    #: Whoever may use the listener. The route names no znode.
+    STATUS = auto()
+    #: Whoever the client ports would serve, and operators. The handler applies ACLs through `Call.viewer`.
+    CLIENT = auto()
+    #: A superuser, or whoever has the operator token.
+    OPERATOR = auto()
+
+
+class Gate:
+    """Decides who may call what. `config()` is the configuration in force: a proxy inherits some of it late."""
+
+    def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
+        self._config = config
+        self._operators = operators
+        self._viewers = Viewers(config, operators)
+        self.is_operator = operators.is_operator
+
+    def admit(self, request: LimitedRequest, access: Access) -> None:
+        """Raise RouteError unless the request passes the rule. Wrong credentials are logged."""
+        if request.method == b"POST" and request.getHeader(b"origin") is not None:
+            raise RouteError(HTTPStatus.FORBIDDEN, "cross_origin", "a web page may not POST to this listener")
+        if not self._is_own_host(request, access):
+            message = "the name in the Host header is not allowed (DNS rebinding protection): use an IP address or "
+            raise RouteError(HTTPStatus.FORBIDDEN, "wrong_host", message + "localhost, or add the name to admin.hosts")
+        if access is not Access.PROBE:
+            self._require_login(request)
+        if access is Access.CLIENT:
+            self.viewer(request)
+        elif access is Access.OPERATOR and not self.is_operator(request):
+            raise self._no_operator(request)
+
+    def viewer(self, request: LimitedRequest) -> Viewer:
+        """The identities of a caller whom the client ports would serve. Raises RouteError."""
+        try:
+            return self._viewers.of(request)
+        except AuthFailed as error:
+            raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
+
+    def name_of(self, request: LimitedRequest) -> str:
+        """The caller and its address, for the log. It has no secret and no control character."""
+        authorization, operators = request.getHeader(b"authorization") or b"", self._operators
+        user_password = password_credentials(authorization)
+        identities = operators.certificate_identities(request) + sasl_identities(user_password, operators.auth)
+        with suppress(KerberosFailure):
+            identities += operators.ticket_identities(request)
+        names = [b":".join(identity) for identity in identities if identity != SUPER]
+        if b":" in user_password and not sasl_identities(user_password, operators.auth):
+            names.append(b"digest:" + user_password.partition(b":")[0])
+        named = ", ".join(repr(name[:MAX_NAME_CHARACTERS].decode(errors="replace")) for name in names)
+        name = "the operator token" if operators.is_token(authorization) else named or "anonymous"
+        return f"{name} at {request.peer[0]}"
+
+    def _is_own_host(self, request: LimitedRequest, access: Access) -> bool:
+        """Off loopback nobody knows all names of a listener, so names are checked only where a page would gain data.
+
+        A page that is rebound to this listener has no login, and fails the browser's check of a TLS certificate.
+        """
+        config = self._config()
+        hosts = [host for host in request.hosts if name_of(host) not in config.admin.hosts]
+        if not is_known(hosts, (), request.getHost()):
+            return False
+        is_exposed = access is Access.CLIENT and not (config.admin.require or request.isSecure())
+        if not is_exposed and not (config.admin.hosts and access is not Access.PROBE):
+            return True
+        members = [address for member in config.cell.members.values() for address in (member.peer, member.client)]
+        names = {name_of(each.encode()) for each in (socket.gethostname(), *config.api.hosts, *members)}
+        return is_private(hosts, names) or self.is_operator(request)
+
+    def _no_operator(self, request: LimitedRequest) -> RouteError:
+        token = f" or this member's {TOKEN_FILE} (--data-dir DIRECTORY)"
+        how = "give the superuser (--auth digest:super:PASSWORD)"
+        how += token if self._operators.has_token else "; a proxy has no operator token"
+        if request.getHeader(b"authorization") is None:
+            request.setHeader(b"www-authenticate", b'Bearer realm="znoded"')
+            return RouteError(HTTPStatus.UNAUTHORIZED, "operator_required", f"credentials are required: {how}")
+        self._operators.log_refusal(request, "the credentials are neither a superuser's nor the operator token")
+        return RouteError(HTTPStatus.FORBIDDEN, "operator_required", f"the credentials are wrong: {how}")
+
+    # ---- admin.require
+
+    def _require_login(self, request: LimitedRequest) -> None:
+        schemes = self._config().admin.require
+        if not schemes or ("x509" in schemes and self._operators.certificate_identities(request)):
+            return
+        authorization = request.getHeader(b"authorization")
+        if authorization is None:
+            raise self._no_login(request, "a login is required")
+        try:
+            if self._is_login(request, authorization):
+                return
+            why = "unknown user, wrong password or token, or a scheme that is not in admin.require"
+        except KerberosFailure as failure:
+            why = str(failure)
+        self._operators.log_refusal(request, why)
+        raise self._no_login(request, "the credentials are wrong")
+
+    def _is_login(self, request: LimitedRequest, authorization: bytes) -> bool:
+        admin, auth = self._config().admin, self._operators.auth
+        if "token" in admin.require and self._operators.is_token(authorization):
+            return True
+        if "kerberos" in admin.require and self._operators.ticket_identities(request):
+            return True
+        user_password = password_credentials(authorization)
+        if "sasl" in admin.require and sasl_identities(user_password, auth):
+            return True
+        # Any password makes a digest identity, so only listed ones count.
+        known = filter(None, (auth.super_digest, *admin.digest_users)) if "digest" in admin.require else ()
+        return any(hmac.compare_digest(digest_id(user_password), each.encode()) for each in known)
+
+    def _no_login(self, request: LimitedRequest, why: str) -> RouteError:
+        """The Basic challenge makes a browser ask for a password, which the page's own dialog must not cause."""
+        schemes = [each for each in self._config().admin.require if each != "token" or self._operators.has_token]
+        challenges = [b"Negotiate"] if "kerberos" in schemes else []
+        is_page_dialog = b"/ui/api/" in request.path and request.getHeader(b"authorization") is not None
+        if {"digest", "sasl", "token"}.intersection(schemes) and not is_page_dialog:
+            challenges.append(b'Basic realm="znoded", charset="UTF-8"')
+        request.responseHeaders.setRawHeaders(b"www-authenticate", challenges or [b'Bearer realm="znoded"'])
+        how = " or ".join(HOW[scheme] for scheme in schemes)
+        return RouteError(HTTPStatus.UNAUTHORIZED, "login_required", f"{why}: give {how}")

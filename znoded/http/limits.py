@@ -1,0 +1,165 @@
+"""The limits of the admin listener and the metrics port.
+
+They get few connections, because their descriptors come out of the reserve that the log needs too. So that a probe gets
+through when a monitor leaks connections, a new connection takes the place of one that only waits.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter as Tally
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from typing import Any
+
+from twisted.python.failure import Failure
+from twisted.web.resource import Resource
+
+from znoded.access.tls import secured
+from znoded.config.tls_tables import TlsTable
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.http import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
+from znoded.net.listen import Listener, listen
+from znoded.net.rate_limited_log import ClientLog
+from znoded.net.reactor_types import Reactor
+
+ADMIN_CONNECTIONS = 48
+METRICS_CONNECTIONS = 16
+BODY_BYTES = 64 * 1024
+#: Room for the largest znode that a move takes, in base64.
+OPERATOR_BODY_BYTES = 12 * 1024 * 1024
+#: Accepted in one turn of the reactor. Twisted takes 100 and more: in one turn they would use up the descriptors, and
+#: displace a probe before its request is read.
+ACCEPTS_PER_TURN = 4
+#: In a crowd, a client that has not read its answer for so long counts as one that only waits.
+STALLED_S = 2.0
+CLOSE_REASONS = ("displaced", "busy", "body_too_large", "slow_reader")
+
+
+class OperatorChannel(LimitedChannel):
+    """One connection. It is closed if the client stops reading an answer."""
+
+    site: OperatorSite
+    #: When it connected, had its last answer, or stopped reading.
+    waits_since_s = 0.0
+    _unread: Any = None
+
+    @property
+    def only_waits(self) -> bool:
+        """Whether it is idle, is still sending its request, or does not read."""
+        if self.is_blocked:
+            return bool(self.site.reactor.seconds() - self.waits_since_s >= STALLED_S)
+        return not self.is_answering
+
+    def connectionMade(self) -> None:
+        self.waits_since_s = self.site.reactor.seconds()
+        super().connectionMade()
+
+    def requestDone(self, request: LimitedRequest) -> None:
+        self.waits_since_s = self.site.reactor.seconds()
+        super().requestDone(request)  # type: ignore[no-untyped-call]
+
+    def pauseProducing(self) -> None:
+        if self._unread is None:
+            self.waits_since_s = self.site.reactor.seconds()
+            self._unread = self.callLater(REQUEST_TIMEOUT_S, self._cut_off)
+        super().pauseProducing()  # type: ignore[no-untyped-call]
+
+    def resumeProducing(self) -> None:
+        self._stop_timer()
+        super().resumeProducing()
+
+    def loseConnection(self) -> None:
+        self._stop_timer()  # closing has a deadline of its own
+        super().loseConnection()
+
+    def connectionLost(self, reason: Failure = DONE) -> None:
+        self._stop_timer()
+        super().connectionLost(reason)
+
+    def _cut_off(self) -> None:
+        self._unread = None
+        self.site.closed(self, "slow_reader", f"did not read its answer for {REQUEST_TIMEOUT_S:.0f} s")
+        self.abort()
+
+    def _stop_timer(self) -> None:
+        if self._unread is not None:
+            self._unread.cancel()
+            self._unread = None
+
+
+class OperatorSite(LimitedSite):
+    """A site for operators and their monitors. `name` says in the log and the metrics which listener it is."""
+
+    protocol = OperatorChannel  # type: ignore[assignment]
+
+    def __init__(
+        self,
+        root: Resource,
+        reactor: Reactor,
+        name: str,
+        max_connections: int,
+        is_operator: Callable[[LimitedRequest], bool] = lambda _request: False,
+    ) -> None:
+        super().__init__(root, LimitedRequest, reactor, BODY_BYTES)
+        self._name = name
+        self._is_operator = is_operator
+        self._max_connections = max_connections
+        self._channels: dict[OperatorChannel, None] = {}
+        self._closed = dict.fromkeys(CLOSE_REASONS, 0)
+        self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
+        self._listener = Listener(())
+
+    async def open(self, endpoint: str, tls: TlsTable | None = None) -> Listener:
+        """Listen at an endpoint."""
+        self._listener = await listen(self.reactor, endpoint, secured(tls, self, self.reactor))
+        self._pace_accepts()
+        return self._listener
+
+    def _pace_accepts(self) -> None:
+        """Twisted changes this number after each turn in which it accepted."""
+        for port in self._listener.ports:
+            port.numberAccepts = ACCEPTS_PER_TURN  # type: ignore[attr-defined]
+
+    def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
+        """An operator's request may carry a piece of a tenant."""
+        return size_bytes <= BODY_BYTES or (size_bytes <= OPERATOR_BODY_BYTES and self._is_operator(request))
+
+    def enter(self, channel: OperatorChannel) -> bool:
+        """Count a connection in. If there is no room, the address with the most loses its longest waiting one."""
+        self.reactor.callLater(0, self._pace_accepts)
+        if len(self._channels) >= self._max_connections:
+            waiting = [each for each in self._channels if each.only_waits]
+            if not waiting:
+                return False
+            by_host = Tally(each.host for each in waiting)
+            displaced = min(waiting, key=lambda each: (-by_host[each.host], each.waits_since_s))
+            self.closed(displaced, "displaced", f"was idle while all {self._max_connections} connections were in use")
+            self.leave(displaced)
+            displaced.abort()
+        self._channels[channel] = None
+        return True
+
+    def leave(self, channel: OperatorChannel) -> None:
+        self._channels.pop(channel, None)
+
+    def refused(self, channel: OperatorChannel, refusal: Refusal) -> tuple[int, str, bytes]:
+        if refusal is Refusal.BUSY:
+            status, why = HTTPStatus.SERVICE_UNAVAILABLE, f"all {self._max_connections} connections are busy; retry"
+        else:
+            status, why = HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the request body is larger than {BODY_BYTES} bytes"
+        self.closed(channel, refusal.name.lower(), why)
+        return status, status.phrase, json.dumps({"error": why, "code": refusal.name.lower()}).encode() + b"\n"
+
+    def closed(self, channel: OperatorChannel, reason: str, why: str) -> None:
+        """Count and log a connection that met a limit."""
+        self._closed[reason] += 1
+        transport: Any = channel.transport
+        self._complaints.add(channel.host, getattr(transport.getPeer(), "port", 0), f"{self._name} listener: {why}")
+
+    def metrics(self) -> Iterator[Metric]:
+        """Its connections, and those that met a limit."""
+        name, text = self._name, "Closed at a limit"
+        yield gauge("admin_connections", len(self._channels), "connections", "Open connections", PARENT, listener=name)
+        for reason, count in self._closed.items():
+            yield counter("admin_connections_closed", count, "connections", text, PARENT, listener=name, reason=reason)

@@ -1,0 +1,232 @@
+"""Reading the tree for HTTP: the read barrier, a znode now or in the past, and children in slices."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from heapq import merge
+from http import HTTPStatus
+from itertools import islice
+from typing import Any, Protocol, TypeVar
+
+from twisted.internet.defer import Deferred, DeferredLock, TimeoutError
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from znoded.http.errors import RouteError, unavailable
+from znoded.tree.acl import READ, Acls, Identities, allowed
+from znoded.tree.history.history import Compacted, FutureRevision, PastNode
+from znoded.tree.history.segment import Unreadable
+from znoded.tree.tree import Tree
+from znoded.tree.znode import data_of
+
+T = TypeVar("T", bound=Any)
+
+#: How long an admin route waits for the leader, and how soon a read asks again for one that was not there.
+LEADER_TIMEOUT_S = 5.0
+RETRY_S = 0.05
+#: So many paths are sorted, merged or searched in one turn of the reactor; so many znodes are listed.
+SLICE = 2_000
+SLICE_ZNODES = 100
+#: Of so many znodes the sorted children are kept for the next page.
+PARENTS = 4
+#: Sorts after every name: no UTF-8 text has this byte.
+_LAST_NAME = b"/\xff"
+
+
+class ReadIndex(Protocol):
+    """Asks the leader whether this process is up to date."""
+
+    def confirm(self, done: Callable[[bool], None], /) -> None:
+        """`done(True)` comes when all that was committed before the call is applied here."""
+
+
+class Serving(Protocol):
+    """Whether a member or a proxy serves."""
+
+    @property
+    def serving(self) -> bool: ...
+    @property
+    def turns_clients_away(self) -> bool: ...
+
+
+class Reads:
+    """The reads of one listener. They raise RouteError, and none holds the reactor for long."""
+
+    def __init__(self, tree: Tree, availability: Serving, gate: ReadIndex | None, clock: IReactorTime) -> None:
+        self.tree = tree
+        self.clock = clock
+        self._availability = availability
+        self._gate = gate
+        #: Sorted children, with the revision since which they may have changed.
+        self._sorted: OrderedDict[bytes, tuple[int, Sequence[bytes]]] = OrderedDict()
+        self._sorting: dict[bytes, DeferredLock] = {}
+
+    # ---- waiting
+
+    async def barrier(self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False) -> None:
+        """Return when all that was committed before is applied here. A serializable read only needs a tree."""
+        deadline_s = self.clock.seconds() + timeout_s
+        if not self._availability.serving:
+            raise unavailable("the member is starting or stopping")
+        if is_serializable:
+            return
+        if not self._availability.turns_clients_away:
+            while self.clock.seconds() < deadline_s:
+                if self._gate is None or await self._is_confirmed(self._gate, deadline_s):
+                    return
+                await self.pause(min(RETRY_S, max(deadline_s - self.clock.seconds(), 0)))
+        raise unavailable("this member has no leader, or has not caught up")
+
+    async def _is_confirmed(self, gate: ReadIndex, deadline_s: float) -> bool:
+        done: Deferred[bool] = Deferred()
+        gate.confirm(lambda is_confirmed: None if done.called else done.callback(is_confirmed))
+        try:
+            return await done.addTimeout(max(deadline_s - self.clock.seconds(), 0), self.clock)
+        except TimeoutError:
+            return False
+
+    async def until(self, holds: Callable[[], bool]) -> bool:
+        """Whether a condition comes to hold within `LEADER_TIMEOUT_S`."""
+        deadline_s = self.clock.seconds() + LEADER_TIMEOUT_S
+        while not holds() and self.clock.seconds() < deadline_s:
+            await self.pause(RETRY_S)
+        return holds()
+
+    async def pause(self, time_s: float = 0) -> None:
+        """Let everybody else have their turn."""
+        await deferLater(self.clock, time_s)
+
+    async def past_revision(self, revision: int, timeout_s: float = LEADER_TIMEOUT_S) -> None:
+        """Return when a revision that the caller named can be read here."""
+        await self.barrier(timeout_s, is_serializable=revision <= self.tree.zxid)
+        with history_errors():
+            if revision > self.tree.zxid:
+                raise FutureRevision(self.tree.zxid)
+            if (first_new := self.tree.jumps.skipped_to(revision)) is not None:
+                raise Compacted(first_new)  # what was read at it before a restore is lost
+
+    # ---- one znode
+
+    def require_role(self, path: bytes, identities: Identities) -> None:
+        """Raise no_auth unless the roles allow reading at `path`. This comes before any look at what is there."""
+        if not self.tree.roles_let_read(path, identities):
+            raise _no_auth("this identity has no role in the tenant for this path", path)
+
+    def znode(self, path: bytes, identities: Identities, revision: int | None = None) -> PastNode:
+        """A znode that these identities may read, now or at a revision."""
+        tree = self.tree
+        self.require_role(path, identities)
+        if revision is None:
+            revision = tree.zxid
+            found = PastNode(path, tree.nodes[path], tree.acls.get(path)) if path in tree.nodes else None
+        else:
+            with history_errors():
+                found = tree.history.node_at(path, revision)
+        if found is None:
+            message = f"no such znode at revision {revision}"
+            raise RouteError(HTTPStatus.NOT_FOUND, "no_node", message, key=path.decode(errors="replace"))
+        if not may_read_version(tree, found, identities):
+            raise _no_auth("the znode's ACL does not let this identity read it", path)
+        return found
+
+    # ---- children
+
+    async def children(
+        self, parent: bytes, revision: int, after: bytes, limit: int, limit_bytes: int | None = None
+    ) -> tuple[list[PastNode], bool]:
+        """A page of the children at a revision whose paths sort behind `after`, and whether there are more.
+
+        It is a range read that skips the descendants of each child. The caller has checked READ on the parent.
+        """
+        start = len(parent.rstrip(b"/")) + 1
+        page: list[PastNode] = []
+        page_bytes = 0
+        wide: dict[bytes, Sequence[bytes]] = {}
+        reached: bytes | None = max(after, parent)
+        while reached is not None:
+            with history_errors():
+                nodes, reached, unsorted = self.tree.history.range_slice(parent, revision, reached, SLICE_ZNODES, wide)
+            for child in nodes:
+                if child.path.find(b"/", start) >= 0:
+                    continue
+                if len(page) == limit or (limit_bytes is not None and page_bytes >= limit_bytes):
+                    return page, True
+                page.append(child)
+                page_bytes += len(child.node)
+            if unsorted is not None:
+                wide[unsorted] = await self.sorted_children(parent, revision) if unsorted == parent else ()
+            if reached is not None:
+                if (slash := reached.find(b"/", start)) >= 0 and reached.startswith(parent):
+                    reached = reached[:slash] + _LAST_NAME
+                await self.pause()
+        return page, False
+
+    async def sorted_children(self, parent: bytes, revision: int) -> Sequence[bytes]:
+        """The paths of a wide znode's children, as they were at this revision or at any time since."""
+        lock = self._sorting.setdefault(parent, DeferredLock())
+        try:
+            async with lock:  # readers of the same znode share one sort
+                since, found = self._sorted.get(parent, (-1, ()))
+                if since < revision:
+                    since = self.tree.zxid
+                    found = await self.sorted_in_slices(tuple(self.tree.children.get(parent, ())), list)
+                    self._sorted[parent] = since, found
+                self._sorted.move_to_end(parent)
+                if len(self._sorted) > PARENTS:
+                    self._sorted.popitem(last=False)
+                return found
+        finally:
+            if not lock.locked:
+                self._sorting.pop(parent, None)
+
+    async def sorted_in_slices(self, paths: Sequence[bytes], entries: Callable[[Sequence[bytes]], list[T]]) -> list[T]:
+        """What `entries` makes of the paths, a slice at a time, all of it sorted."""
+        runs: list[list[T]] = []
+        for start in range(0, len(paths), SLICE):
+            run = sorted(entries(paths[start : start + SLICE]))
+            if runs and run and runs[-1][-1] <= run[0]:
+                runs[-1] += run  # as children come, mostly: in the order of their numbers, or of their creation
+            elif run:
+                runs.append(run)
+            await self.pause()
+        if len(runs) == 1:
+            return runs[0]
+        merged: list[T] = []
+        merging = merge(*runs)
+        while part := list(islice(merging, SLICE)):
+            merged += part
+            await self.pause()
+        return merged
+
+
+def present_acl(tree: Tree, path: bytes, node: bytes | None) -> Acls | None:
+    """The znode's present ACL if it still has the value of `node`, a past version; otherwise None, the open ACL."""
+    acl = tree.acls.get(path)
+    return acl if acl is not None and node and data_of(node) == data_of(tree.nodes[path]) else None
+
+
+def may_read_version(tree: Tree, version: PastNode, identities: Identities) -> bool:
+    """A version needs READ by the ACL that it had. While its value is current, it needs it by the present ACL too."""
+    path, node, acl = version
+    return tree.may_read(path, acl, identities) and allowed(present_acl(tree, path, node), READ, identities)
+
+
+@contextmanager
+def history_errors() -> Iterator[None]:
+    """What the history cannot answer, as a RouteError whose `__cause__` is the history's error."""
+    try:
+        yield
+    except Compacted as error:
+        message = f"that revision is compacted: {error}"
+        raise RouteError(HTTPStatus.GONE, "compacted", message, oldest_revision=error.oldest) from error
+    except FutureRevision as error:
+        message = f"that revision is in the future: {error}"
+        raise RouteError(HTTPStatus.BAD_REQUEST, "future_revision", message, revision=error.current) from error
+    except Unreadable as error:
+        raise unavailable("the history is busy; retry") from error
+
+
+def _no_auth(message: str, path: bytes) -> RouteError:
+    return RouteError(HTTPStatus.FORBIDDEN, "no_auth", message, key=path.decode(errors="replace"))

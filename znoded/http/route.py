@@ -1,0 +1,126 @@
+"""A row of a route table, what its handler is called with, and what it may return."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Flag, auto
+from functools import cached_property
+from http import HTTPStatus
+from typing import Any
+
+from znoded.access.viewer import Viewer
+from znoded.http.download import Download
+from znoded.http.errors import RouteError, bad_request
+from znoded.http.gate import Access, Gate
+from znoded.net.http import LimitedRequest
+from znoded.tree.paths import check_path
+
+Answer = dict[str, Any]
+MAX_LONG = (1 << 63) - 1
+
+
+class RunsOn(Flag):
+    """The kinds of process that serve a route."""
+
+    STANDALONE = auto()
+    CLUSTER_MEMBER = auto()
+    PROXY = auto()
+    SERVER = STANDALONE | CLUSTER_MEMBER
+    ALL = SERVER | PROXY
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """An answer that is not compact JSON with the status 200. `headers` replace the router's."""
+
+    body: bytes
+    content_type: str = "text/plain; charset=utf-8"
+    status: int = HTTPStatus.OK
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+def json_reply(answer: object, status: int = HTTPStatus.OK, indent: int | None = None) -> Reply:
+    """With `indent` the encoder runs in Python, which is too slow for long lists."""
+    return Reply(json.dumps(answer, indent=indent).encode() + b"\n", "application/json", status)
+
+
+def redirect(location: str) -> Reply:
+    """A relative `location` holds behind a reverse proxy too."""
+    return Reply(b"", status=HTTPStatus.FOUND, headers={"location": location})
+
+
+class Call:
+    """A request that has passed the access rule of its route. The parameter readers raise bad_request."""
+
+    def __init__(self, request: LimitedRequest, name: str, gate: Gate) -> None:
+        #: The last part of the route's path, or what its `*` matched.
+        self.name = name
+        self.body = request.body
+        self.header = request.getHeader
+        self._request = request
+        self._gate = gate
+
+    @cached_property
+    def viewer(self) -> Viewer:
+        """The caller's identities. Raises auth_failed if the client ports would not serve the caller."""
+        return self._gate.viewer(self._request)
+
+    @property
+    def is_operator(self) -> bool:
+        """Whether the caller is a superuser or has the operator token."""
+        return self._gate.is_operator(self._request)
+
+    def texts(self, name: str) -> list[bytes]:
+        """All values of a query parameter."""
+        return self._request.query.get(name.encode(), [])
+
+    def text(self, name: str) -> bytes:
+        """A query parameter; empty if it is absent."""
+        return next(iter(self.texts(name)), b"")
+
+    def number(self, name: str, least: int = 0, most: int = MAX_LONG) -> int | None:
+        """A query parameter, decimal or hexadecimal with `0x`; None if it is absent."""
+        if not self.texts(name):
+            return None
+        text = self.text(name)
+        try:
+            number = int(text, 16 if text.lower().startswith(b"0x") else 10)
+        except ValueError:
+            number = least - 1
+        if not least <= number <= most:
+            raise bad_request(f"{name} must be a whole number from {least} to {most}", field=name)
+        return number
+
+    def znode_path(self) -> bytes:
+        """The query parameter `path`."""
+        path = self.text("path")
+        if not check_path(path):
+            raise bad_request("path must be the absolute path of a znode, without a trailing slash", field="path")
+        return path
+
+    @property
+    def is_serializable(self) -> bool:
+        """Whether `consistency=serializable` asks for this process's own copy, which needs no quorum."""
+        return self.texts("consistency") == [b"serializable"]
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """A `path` that ends with `/*` matches everything below it. `handler` is a method, as its class has it."""
+
+    method: str
+    path: str
+    handler: Callable[[Any, Call], Awaitable[Answer | Reply | Download]]
+    access: Access
+    runs_on: RunsOn
+    #: For a POST that neither changes nor exports anything, and is polled.
+    is_quiet: bool = False
+    #: For routes whose errors were released in a shape of their own.
+    reword: Callable[[RouteError], RouteError] | None = None
+
+    @property
+    def is_logged(self) -> bool:
+        """Whether the log says who called it: each change, and each download of data."""
+        return (self.method != "GET" or self.access is Access.OPERATOR) and not self.is_quiet

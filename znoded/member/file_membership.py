@@ -1,0 +1,230 @@
+"""Keeps a member's configuration file and the cluster's membership in step, and logs where they disagree.
+
+Every member reports its file to the leader, which makes the change that `file_changes.decide` asks for. In the other
+direction, a member rewrites ZooKeeper's dynamic configuration file after a change.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.config.addresses import is_wildcard, split_address
+from znoded.config.dynamic_file import DynamicFile
+from znoded.member.membership import configured_roster
+from znoded.member.operator_changes import ChangeFailed, OperatorChanges
+from znoded.net.reactor_types import Reactor
+from znoded.server.state import ServerState
+from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.membership import server_lines
+from znoded.zab_raft.membership.file_changes import FileReport, Members, decide, describes, differences
+from znoded.zab_raft.membership.file_record import FileRecord, decode_report, encode_report, next_report
+from znoded.zab_raft.replica.replica import Replica
+
+log = Logger()
+
+TICK_S = 0.5
+RETRY_S = 3.0
+#: After so long without a leader, a member whose file differs says why the file is not applied.
+NO_LEADER_S = 5.0
+
+_STALE = (
+    "the file was not edited since the last membership change, so it is ignored. Update it to match `znoded members`, "
+    "or change the cluster with `znoded members add` and `znoded members remove`"
+)
+_EDITED = (
+    "the membership changes when a majority of the voters has restarted with the same edit. To remove more than half "
+    "of the voters, shrink in steps (5, 3, 2, 1) or use `znoded members remove`"
+)
+_MOVES_ONLY = (
+    "reconfig is enabled, so files change only addresses, after the members have restarted there. For other changes "
+    "use reconfig or `znoded members`"
+)
+_NO_QUORUM = (
+    "a change needs a quorum of the present voters, and there is no leader. Start them until the change is made; if "
+    "they are lost, use `znoded recover`"
+)
+
+
+class FileMembership:
+    """For a member that has entered its cluster. `zoo_cfg` is the path of its configuration if that is a zoo.cfg."""
+
+    def __init__(
+        self, state: ServerState, replica: Replica, changes: OperatorChanges, reactor: Reactor, zoo_cfg: str | None
+    ) -> None:
+        config = state.config
+        self._state = state
+        self._replica = replica
+        self._changes = changes
+        self._reactor = reactor
+        self._file: Members = configured_roster(config).by_number
+        self._record = FileRecord(config.data_dir)
+        self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
+        self._report: FileReport | None = None
+        self._version = 0  # of the membership that the file was last compared with
+        self._is_confirming = False
+        self._is_changing = False
+        self._retry_s = 0.0
+        self._started_s = 0.0
+        self._last_warning = ""
+        self._timer = LoopingCall(self._tick)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        """Begin to compare and to report."""
+        self._started_s = self._reactor.seconds()
+        founders = self._replica.founding_roster.by_number
+        if not self._record.exists() and not (founders and differences(self._file, founders)):
+            self._store(FileReport(self._file, frozenset(), 0))  # now: the member may restart before it meets a leader
+        self._timer.start(TICK_S)
+
+    def stop(self) -> None:
+        """Report and change nothing more."""
+        if self._timer.running:
+            self._timer.stop()
+
+    def _tick(self) -> None:
+        if not self._replica.reaches_leader:
+            if self._report is None and self._reactor.seconds() - self._started_s > NO_LEADER_S:
+                self._warn_of_differences(_NO_QUORUM)
+            return
+        if self._version != self._state.tree.config_version and not self._is_confirming:
+            self._is_confirming = True
+            self._replica.confirm_reads(self._confirmed)  # a member that replays its log sees old memberships
+        if self._report is None:
+            return
+        if self._replica.leads:
+            self._decide(self._report)
+        else:
+            self._replica.report_file(encode_report(self._report))
+
+    # ---- this member's file
+
+    def _confirmed(self, is_confirmed: bool) -> None:
+        self._is_confirming = False
+        if is_confirmed:
+            self._reactor.callLater(0, self._compare)
+
+    def _compare(self) -> None:
+        if not self._timer.running:
+            return
+        version = self._state.tree.config_version
+        report = self._report or next_report(self._last_report(version), self._file, version)
+        if self._report is None and not self._store(report):
+            return
+        self._report = report
+        self._version = version
+        members = self._replica.roster.by_number
+        if not differences(self._file, members):
+            return
+        if report.version == version and report.edited & set(differences(self._file, members)):
+            self._warn_of_differences(_MOVES_ONLY if self._state.tree.options.reconfig else _EDITED)
+        elif not self._rewrite(members, version):
+            self._warn_of_differences(_STALE)
+
+    def _last_report(self, version: int) -> FileReport | None:
+        """Version 0.1 stored none. If its cluster never changed, the file must have listed the founding members."""
+        try:
+            last = self._record.read()
+        except (DirectoryError, OSError) as error:
+            log.warn("{error}; the configuration file counts as not edited", error=error)
+            return None
+        if last is not None or self._replica.roster != self._replica.founding_roster:
+            return last
+        members = self._replica.roster.by_number
+        fitting = {number: line for number, line in self._file.items() if describes(line, members.get(number))}
+        return FileReport(members | fitting, frozenset(), version)
+
+    def _store(self, report: FileReport) -> bool:
+        """An edit counts only once it is durable, or the next start would take it for a new one."""
+        try:
+            self._record.write(report)
+        except OSError as error:
+            self._warn(
+                f"cannot record the configured members, so edits of this member's file do not count yet: {error}"
+            )
+            return False
+        return True
+
+    def _rewrite(self, members: Members, version: int) -> bool:
+        """Bring the dynamic configuration file up to date, if there is one. A removed member keeps its own."""
+        own = self._state.config.member
+        if not self._dynamic.path or own not in members:
+            return False
+        try:
+            written = self._dynamic.server_lines()
+            lines = {number: _line(written.get(number, ""), member) for number, member in sorted(members.items())}
+            own_changed = not describes(self._file[own], members[own])
+            if own_changed and is_wildcard(self._file[own].peer):
+                host, port = split_address(self._file[own].peer)[0], split_address(members[own].peer)[1]
+                lines[own] = replace(members[own], peer=f"{host}:{port}")
+            text = "".join(f"{line.line}\n" for line in lines.values())
+            self._dynamic.write(text, version, drop_client_port=own_changed and bool(lines[own].client))
+        except (OSError, ValueError) as error:
+            log.warn("cannot rewrite the dynamic configuration {path}: {error}", path=self._dynamic.path, error=error)
+            return False
+        log.info("membership version {version:x} written to {path}", version=version, path=self._dynamic.path)
+        self._file = lines
+        self._report = FileReport(lines, frozenset(), version)
+        self._store(self._report)
+        return True
+
+    def _warn_of_differences(self, advice: str) -> None:
+        members = self._replica.roster.by_number
+        if members and (numbers := differences(self._file, members)):
+            found = "; ".join(_difference(self._file.get(number), members.get(number)) for number in numbers)
+            self._warn(f"the configuration file differs from the cluster's membership ({found}): {advice}")
+
+    def _warn(self, text: str) -> None:
+        if text != self._last_warning:
+            self._last_warning = text
+            log.warn("{text}", text=text)
+
+    # ---- at the leader
+
+    def _decide(self, own: FileReport) -> None:
+        if self._is_changing or self._reactor.seconds() < self._retry_s:
+            return
+        reports = {self._state.config.member: own}
+        for number, text in self._replica.file_reports().items():
+            with suppress(ValueError):  # a later version's format
+                reports[number] = decode_report(text)
+        roster, tree = self._replica.roster, self._state.tree
+        voters = {
+            each.number for raft_id, each in roster.members.items() if raft_id in self._replica.configuration.voters
+        }
+        wish = decide(roster.by_number, voters, tree.config_version, reports, tree.options.reconfig)
+        if wish is not None:
+            self._is_changing = True
+            Deferred.fromCoroutine(self._change(wish, tree.config_version))
+
+    async def _change(self, members: Members, version: int) -> None:
+        lines = ", ".join(member.line for _, member in sorted(members.items()))
+        try:
+            await self._changes.by_files(members, version)
+        except ChangeFailed as error:
+            self._retry_s = self._reactor.seconds() + RETRY_S
+            self._warn(f"the edited configuration files are not applied yet ({lines}): {error}")
+        else:
+            log.info("membership changed by edited configuration files: {lines}", lines=lines)
+        finally:
+            self._is_changing = False
+
+
+def _line(written: str, member: server_lines.Member) -> server_lines.Member:
+    """A line that still fits stays as written: its wildcards say where the member listens."""
+    with suppress(server_lines.BadServers):
+        line = server_lines.parse_server(member.number, written)
+        if describes(line, member):
+            return line
+    return member
+
+
+def _difference(line: server_lines.Member | None, member: server_lines.Member | None) -> str:
+    if line is not None and member is not None:
+        return f"the file has {line.line}, the cluster {member.line}"
+    return f"only the file has {line.line}" if line else f"only the cluster has {member and member.line}"

@@ -1,0 +1,183 @@
+"""Who the members of the cell are: in the configuration, in the tree, and after what a client asks for.
+
+A change is planned on the state in which it will be applied: all that was proposed before it has to be applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import asdict
+from typing import Protocol
+
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.feature_level import Level
+from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import JuteError
+from znoded.net.rate_limited_log import printable
+from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
+from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights
+from znoded.tree.refusal import Refused
+from znoded.tree.tree import Tree
+from znoded.zab_raft.core import errors as core_errors
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.changes import MemberStatus, change
+from znoded.zab_raft.membership.members import MAX_NUMBER, Membership
+from znoded.zab_raft.membership.server_lines import (
+    BadServers,
+    Member,
+    NoNumber,
+    Role,
+    parse_joining,
+    parse_leaving,
+    parse_members,
+)
+from znoded.zab_raft.replica.machine import Plan, Refusal
+
+log = Logger()
+
+_CODES = {
+    Refusal.PENDING: ErrorCode.RECONFIG_IN_PROGRESS,
+    Refusal.NO_QUORUM: ErrorCode.NEW_CONFIG_NO_QUORUM,
+    Refusal.IMPOSSIBLE: ErrorCode.BAD_ARGUMENTS,
+}
+
+
+def configured_roster(config: Config) -> Membership:
+    """The roster that a new cell of this configuration begins with. Raises BadServers."""
+    roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
+    members = config.cell.members.items()
+    return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
+
+
+class TreeMembership:
+    """The roster that a tree holds, decoded once."""
+
+    def __init__(self, tree: Tree) -> None:
+        self._tree = tree
+        self._encoded = b""
+        self._roster = Membership()
+
+    def bootstrap(self, roster: Membership) -> None:
+        """The cell was founded with these members; a state that is loaded behind that may tell of others."""
+        self._tree.roster = roster.encode()
+
+    @property
+    def current(self) -> Membership:
+        """The members as of the last applied command. Raises JuteError."""
+        if self._tree.roster is not self._encoded:
+            self._roster = Membership.decode(self._tree.roster)
+            self._encoded = self._tree.roster
+        return self._roster
+
+
+def plan_change(
+    tree: Tree, configuration: Configuration, command: bytes, may_log: Callable[[], bool] = lambda: True
+) -> Plan | bytes:
+    """The change that a reconfig asks for, or the ordinary command to propose in its place, which refuses it.
+
+    The context of the change is a command too: the client's, decided. That a quorum stays is the replica's to check,
+    which knows who is connected. Raises JuteError for bytes that are no command.
+    """
+    try:
+        wanted = check_request(tree, command, is_pending=configuration.joint or not tree.roster)
+        roster = _wanted_roster(tree, wanted, configuration.highest_id, may_log)
+        check_rights(tree, wanted.identities)
+        _check_numbers_last(tree, roster, may_log)
+    except Refused as refused:
+        return refused_reconfig(command, refused.err)
+    except (NoNumber, JuteError):
+        return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
+    except BadServers:
+        return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
+    context = made_reconfig(command, roster.encode(), roster.text.encode())
+    return Plan(change(roster, configuration, context), roster, has_moved=wanted.operator == BY_FILES)
+
+
+def check_members(roster: Membership, level: int) -> None:
+    """Raises BadServers unless a cluster of this feature level can have these members."""
+    if not roster.voters:
+        raise BadServers("no participant would be left")
+    for member in roster.members.values():
+        if not 0 <= member.number <= MAX_NUMBER:
+            raise BadServers(f"server.{member.number} has no number from 0 to {MAX_NUMBER}")
+        if level < Level.ONE_ENGINE and (member.number == 0 or "_" in member.peer):
+            raise BadServers(f"{member.line}: upgrade all members first; 0.1 takes neither number 0 nor underscores")
+
+
+def refused_change(command: bytes, refusal: Refusal) -> bytes:
+    """The ordinary command that refuses a reconfig which was planned and cannot be made."""
+    return refused_reconfig(command, _CODES[refusal])
+
+
+def roster_command(tree: Tree, time_ms: int) -> bytes:
+    """The command by which a new leader has /zookeeper/config show the roster that the tree has."""
+    return new_roster(time_ms, tree.roster, Membership.decode(tree.roster).text.encode())
+
+
+class CellView(Protocol):
+    """What a member of a cell tells of it; the replica is one."""
+
+    @property
+    def leader(self) -> int:
+        """The number of the leader; 0: none is known."""
+
+    @property
+    def term(self) -> int: ...
+
+    def members(self) -> list[MemberStatus]:
+        """All members, as far as they are known here."""
+
+
+def told_members(member: int, cell: CellView) -> dict[str, object]:
+    """What the admin listener of this member tells of its cell."""
+    try:
+        members = [asdict(status) for status in cell.members()]
+    except core_errors.Refused as refused:
+        return {"error": f"{refused}; its log names the members that it is waiting for"}
+    return {"member": member, "leader": cell.leader, "term": cell.term, "members": members}
+
+
+def _wanted_roster(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
+    """The roster that is asked for. Raises BadServers, after telling the operator if he is the one who asks."""
+    roster = Membership.decode(tree.roster)
+    request = wanted.request
+    try:
+        if request.new_members is None:
+            leaving = parse_leaving(_text(request.leaving))
+            parse = parse_members if wanted.operator else parse_joining  # an operator may omit client addresses
+            roster = roster.joined_by(parse(_text(request.joining)), leaving, highest_id)
+        else:
+            roster = roster.after(parse_members(_text(request.new_members)), highest_id)
+        if not roster.voters:
+            raise BadServers("no participant would be left")
+    except BadServers as error:
+        with suppress(Refused):
+            check_rights(tree, wanted.identities)  # else anybody could fill the log
+            _log_refusal(error, may_log)
+        raise
+    return roster
+
+
+def _check_numbers_last(tree: Tree, roster: Membership, may_log: Callable[[], bool]) -> None:
+    """ZooKeeper knows no greatest number, and its clients expect that rights are looked at before this one is."""
+    try:
+        check_members(roster, tree.level)
+    except BadServers as error:
+        _log_refusal(error, may_log)
+        raise
+
+
+def _log_refusal(error: BadServers, may_log: Callable[[], bool]) -> None:
+    if may_log():
+        log.info("reconfig refused: {error}", error=printable(error))
+
+
+def _text(value: bytes | None) -> str:
+    """Raises BadServers unless it is UTF-8."""
+    try:
+        return (value or b"").decode()
+    except UnicodeDecodeError as error:
+        raise BadServers(f"not UTF-8: {error}") from None

@@ -1,0 +1,73 @@
+"""The metrics of a member's log, disk and cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from znoded.config.schema import BackupConfig
+from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
+from znoded.server.metrics import batch_delay, digest_metrics
+from znoded.zab_raft.replica.replica import Replica
+
+#: What a member does, by its mode, in the words of ZooKeeper's `zk_peer_state`.
+PEER_STATES = {
+    "leader": "leading - broadcast",
+    "follower": "following - broadcast",
+    "observer": "observing - broadcast",
+}
+LOOKING = "looking - election"
+
+
+def log_metrics(replica: Replica) -> Iterator[Metric]:
+    """Of every member, a standalone one too."""
+    yield gauge("writes_accepted", int(replica.writable), "", "0 while the disk is full", PARENT)
+    is_stalled = bool(replica.stall or replica.disk_fault)
+    yield gauge("stalled", int(is_stalled), "", "1 while the disk hangs, or it is stalled or under repair", PARENT)
+    yield counter("commit_count", replica.applied_index, "entries", "Log entries applied", PARENT)
+    yield counter("proposal_count", replica.last_index, "entries", "Log entries appended", PARENT)
+    timings = replica.timings
+    yield batch_delay("write", timings.batch_delay.total_s)
+    yield durations("commit_duration_seconds", timings.commits, "From append to commit", PARENT, "quorum_ack_latency")
+    yield durations("fsync_duration_seconds", timings.syncs, "Synced writes of the log", PARENT, "fsynctime")
+    yield counter("fsync_threshold_exceed_count", timings.syncs.count_above(1.0), "writes", "Fsyncs above 1 s", PARENT)
+    yield durations("checkpoint_duration_seconds", timings.checkpoints, "Checkpoints written", PARENT, "snapshottime")
+    yield counter("leader_changes", timings.leader_changes, "changes", "Leaders seen after the first one", PARENT)
+    yield counter("looking_count", timings.leaderless_count, "times", "No leader was known", PARENT)
+    yield durations("election_duration_seconds", timings.elections, "Without a leader", PARENT, "election_time")
+
+
+def schedule_metric(backup: BackupConfig | None) -> Metric:
+    """Lets an alert expect backups before the first one has succeeded."""
+    interval_s = backup.interval_ms / 1000 if backup else 0
+    return gauge("backup_interval_seconds", interval_s, "seconds", "Between scheduled backups; 0 for none", PARENT)
+
+
+def cluster_metrics(replica: Replica) -> Iterator[Metric]:
+    """Of every member of a cluster."""
+    yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
+    yield gauge("quorum_size", len(replica.roster.voters), "members", "Voters", PARENT)
+    digests = replica.digests
+    yield from digest_metrics(digests.index, digests.value)
+    yield counter("digest_mismatches_count", digests.mismatches, "digests", "Other members' that differed", PARENT)
+
+
+def leader_metrics(replica: Replica, uptime_ms: int, proposal_sizes: tuple[int, int, int]) -> Iterator[Metric]:
+    """Of the leader of a cluster."""
+    last, smallest, largest = proposal_sizes
+    others = [status for status in replica.members() if not status.leads]
+    connected = sum(status.connected for status in others)
+    synced = [status for status in others if not status.blocks]
+    followers = sum(status.phase == "voter" for status in synced)
+    yield gauge("leader_uptime", uptime_ms, "ms", "Time since this member became the leader", PARENT)
+    yield gauge("last_proposal_size", last, "bytes", "Size of the last command", PARENT)
+    yield gauge("min_proposal_size", smallest, "bytes", "Size of the smallest command of this term", PARENT)
+    yield gauge("max_proposal_size", largest, "bytes", "Size of the largest command of this term", PARENT)
+    yield gauge("learners", connected, "members", "Other members that are connected", PARENT)
+    yield gauge("synced_followers", followers, "members", "Other voters that have caught up", PARENT)
+    yield gauge("synced_non_voting_followers", 0, "members", "Always 0", PARENT)
+    yield gauge("synced_observers", len(synced) - followers, "members", "Learners that have caught up", PARENT)
+    yield gauge("pending_syncs", connected - len(synced), "members", "Connected and not caught up", PARENT)
+    for status in others:
+        if (lag := status.lag_entries) is not None:
+            text = "Committed entries that a member lacks"
+            yield gauge("follower_lag_entries", lag, "entries", text, PARENT, follower=str(status.number))

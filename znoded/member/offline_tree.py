@@ -1,0 +1,128 @@
+"""The tree of a data directory on which no member serves: for bootstrap, recovery, import and export."""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+import time
+from collections.abc import Callable, Collection
+from contextlib import closing
+
+from twisted.logger import Logger
+
+from znoded.feature_level import CURRENT
+from znoded.tree.history.segment import LOOSE_TABLES
+from znoded.tree.migration.apply import apply_unheard
+from znoded.tree.options import TreeOptions
+from znoded.tree.proposals import new_roster
+from znoded.tree.reconfig import clear_roster
+from znoded.tree.tree import Tree
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
+from znoded.zab_raft.replica.bootstrap import StoredState
+from znoded.zab_raft.storage.checkpoint import Checkpoint, ReadTable
+from znoded.zab_raft.storage.directory import DataDirectory, Origin
+from znoded.zab_raft.storage.increment import Changes
+from znoded.zab_raft.storage.seed import write_seed
+
+log = Logger()
+
+US_PER_MS = 1000
+
+
+def wall_us() -> int:
+    """Microseconds since 1970."""
+    return time.time_ns() // 1000
+
+
+class OfflineTree:
+    """The `OfflineMachine` of a member."""
+
+    def __init__(self, clock_us: Callable[[], int] = wall_us) -> None:
+        # All history is kept: the member drops what its configuration says at its next start.
+        self.tree = Tree(TreeOptions(history_bytes=sys.maxsize, history_retention_ms=sys.maxsize))
+        self._clock_us = clock_us
+
+    @property
+    def roster(self) -> Membership:
+        return Membership.decode(self.tree.roster)
+
+    @property
+    def loose_tables(self) -> Collection[bytes]:
+        return LOOSE_TABLES
+
+    @property
+    def zxid(self) -> int:
+        return self.tree.zxid
+
+    @property
+    def history(self) -> bytes:
+        """The secret tells clusters apart, and the last jump their restores. An import has neither."""
+        jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
+        return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
+
+    def bootstrap(self, roster: Membership) -> None:
+        self.tree.roster = roster.encode() if roster.members else b""
+
+    def load(self, read_table: ReadTable) -> None:
+        self.tree.load(read_table)
+
+    def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
+        apply_unheard(self.tree, first_index, commands)
+
+    def take_changes(self) -> Changes:
+        return self.tree.take_changes()
+
+    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
+        """Jump above every zxid that the old cell may have given out, and show the new members."""
+        tree, now_us = self.tree, self._clock_us()
+        if tree.migration is not None and not tree.orders_writes:
+            zxid = tree.zxid  # the zxids are ZooKeeper's for now, so the jump waits until the cell orders writes
+            if origin is not Origin.STANDALONE:
+                tree.migration.restored_zxid, _ = tree.jumps.after_loss(zxid, now_us)
+        elif origin is Origin.IMPORT:
+            zxid, tree.jumps = tree.jumps.after_import(tree.zxid, now_us)
+        elif origin is Origin.STANDALONE:
+            zxid = tree.base + index
+        else:
+            if now_us + tree.jumps.lead <= tree.zxid:
+                log.warn(
+                    "the system clock is behind the restored data: zxids continue above those in it, but may repeat "
+                    "those of another restore; correct the clock and restore again"
+                )
+            zxid, tree.jumps = tree.jumps.after_loss(tree.zxid, now_us)
+            if tree.tenants is not None and tree.tenants.by_name:
+                log.warn(
+                    "the restored data has tenants; one that was moved to another cluster after this data was stored "
+                    "is now writable in both: compare `znoded tenant list` of the clusters before clients connect"
+                )
+        tree.base = zxid - index
+        tree.level = CURRENT
+        tree.config_version = 0  # so that the same members get a new version too
+        if roster.members:
+            tree.apply(index, new_roster(now_us // US_PER_MS, roster.encode(), roster.text.encode()))
+        else:
+            tree.zxid, tree.time_ms = zxid, now_us // US_PER_MS
+            clear_roster(tree)
+        if not tree.orders_writes:
+            tree.history.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
+
+
+def read_stopped(path: str) -> Tree:
+    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError."""
+    machine = OfflineTree()
+    with (
+        closing(DataDirectory.existing(path)) as directory,
+        closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store,
+    ):
+        StoredState(directory, store, machine)
+    return machine.tree
+
+
+def seed_from_import(path: str, tree: Tree, member: int | None = None, beside: Collection[str] = ()) -> None:
+    """Make a seed of a tree that was built from ZooKeeper's files; see `new_seed` for the other arguments.
+
+    `tree.zxid` is ZooKeeper's last, by which seeds are compared.
+    """
+    tree.base = tree.zxid - 1
+    write_seed(path, tree.take_changes(), Origin.IMPORT, member, LOOSE_TABLES, beside)

@@ -1,0 +1,98 @@
+"""Makes the Raft replica, and its connections to the other members, that a configuration describes."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+
+from twisted.logger import Logger
+
+from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_door
+from znoded.config import Config
+from znoded.member.membership import configured_roster
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.own_line import Listing
+from znoded.zab_raft.peers.peers import PeerHandler, Peers
+from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.options import CellOptions, founding_table
+from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.options import StorageOptions
+
+log = Logger()
+
+
+def storage_options(config: Config) -> StorageOptions:
+    """The part of the configuration that the storage needs."""
+    return StorageOptions(
+        data_dir=config.data_dir,
+        member=config.member,
+        segment_bytes=config.log.segment_bytes,
+        checkpoint_interval_ms=config.log.checkpoint_interval_ms,
+        checkpoint_bytes=config.log.checkpoint_bytes,
+        log_dir=config.log.dir,
+    )
+
+
+def cell_options(config: Config) -> CellOptions:
+    """The part of the configuration that the replica needs."""
+    roster = configured_roster(config)
+    cell = config.cell
+    return CellOptions(
+        storage=storage_options(config),
+        roster=roster,
+        table=founding_table(roster)._replace(migrates=config.migrate is not None),
+        heartbeat_ms=cell.heartbeat_ms,
+        election_ms=cell.election_ms,
+        log_tail_bytes=cell.log_tail_bytes,
+        batch_delays=config.batch_delays,
+    )
+
+
+def make_peers(
+    config: Config,
+    reactor: Reactor,
+    application: Callable[[], Application],
+    identity: Identity,
+    directory: str,
+    handler: PeerHandler,
+) -> Peers:
+    """The connections to the other members that a configuration describes; a standalone member never opens them."""
+    cell, proxies = config.cell, application().proxies
+    if peer_port_is_open(config):
+        log.warn(
+            "the peer port ({endpoint}) has no authentication: whoever reaches it can act as a member, and read and "
+            "change all data; set cluster.secret_file, or [cluster.tls] with certificates required "
+            "(sslQuorum in a zoo.cfg)",
+            endpoint=config.peer_listen,
+        )
+    return Peers(
+        reactor,
+        config.peer_listen if cell.members else "",
+        cell.members[config.member].peer if cell.members else "",
+        identity,
+        directory,
+        handler,
+        cluster_secret(config) if cell.members else b"",
+        random.SystemRandom().random,
+        tls=peer_tls(cell.tls) if cell.members and cell.tls else None,
+        election_s=cell.election_ms / 1000,
+        snapshot_bytes_per_second=cell.snapshot_bytes_per_second,
+        configured={each.number: Listing(each.peer, each.line) for each in configured_roster(config).members.values()},
+        proxy_door=proxy_door(config, proxies) if cell.members and proxies is not None else None,
+    )
+
+
+def peer_port_is_open(config: Config) -> bool:
+    """Whether other machines can reach the peer port with neither a secret nor a certificate."""
+    return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
+
+
+def make_replica(
+    config: Config, reactor: Reactor, application: Callable[[], Application], on_fatal: Callable[[BaseException], None]
+) -> Replica:
+    """The replica of this configuration, not started yet."""
+    return Replica(
+        reactor, cell_options(config), application, on_fatal, partial(make_peers, config, reactor, application)
+    )

@@ -1,0 +1,171 @@
+"""A member's replica as the four-letter words, the admin commands and the web page show it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+from twisted.internet.address import IPv4Address, IPv6Address
+
+from znoded.config.addresses import split_address
+from znoded.jute.primitives import Reader
+from znoded.member.membership import told_members
+from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import Metric
+from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
+from znoded.proxy.feed.feed import Feed
+from znoded.status.ensemble import Ensemble, Peer
+from znoded.status.server_view import AvailabilityView, ListenersView, StateView
+from znoded.tree import reconfig
+from znoded.zab_raft.replica.replica import Replica
+
+#: The unit of `st_blocks`, whatever the file system's own blocks are (stat(2)).
+BLOCK_BYTES = 512
+#: Sizes of the last, the smallest and the largest command, before a leader has made one.
+NO_PROPOSAL = (-1, -1, -1)
+
+
+class ReplicaStatus:
+    """The `BackendView` of a member."""
+
+    is_proxy = False
+
+    def __init__(
+        self,
+        replica: Replica,
+        state: StateView,
+        availability: AvailabilityView,
+        listeners: ListenersView,
+        feed: Feed,
+        cluster_proxies: ClusterProxies,
+    ) -> None:
+        self._replica = replica
+        self._state = state
+        self._availability = availability
+        self._listeners = listeners
+        self._feed = feed
+        self._cluster_proxies = cluster_proxies
+        self._leads_since_ms = 0
+        self._proposal_sizes = NO_PROPOSAL
+
+    def metrics(self) -> Iterator[Metric]:
+        yield from log_metrics(self._replica)
+        yield schedule_metric(self._state.config.backup)
+        if not self._replica.standalone:
+            yield from cluster_metrics(self._replica)
+        if (sizes := self.proposal_sizes) is not None:
+            yield from leader_metrics(self._replica, self._state.monotonic_ms() - self._leads_since_ms, sizes)
+
+    def overview(self) -> dict[str, object]:
+        config, replica = self._state.config, self._replica
+        view: dict[str, object] = {"member": config.member, "standalone": not config.cell.members}
+        if not self._availability.serving:
+            return view
+        return view | {
+            "cluster": told_members(config.member, replica) if config.cell.members else {},
+            "fault": replica.stall or replica.disk_fault,
+            "leader_changes": replica.timings.leader_changes,
+        }
+
+    def proxies(self) -> list[dict[str, object]]:
+        """Those of the whole cluster. The proxies of a member that is out of reach may have moved, and are left out."""
+        if self._replica.standalone or not self._availability.serving:
+            return listed_proxies(self._feed.proxies(), None)
+        numbers = {each.raft_id: each.number for each in self._replica.members() if each.connected}
+        lists = {numbers[raft_id]: each for raft_id, each in self._cluster_proxies.elsewhere(numbers).items()}
+        lists[self._state.config.member] = self._feed.proxies()
+        return [proxy for number in sorted(lists) for proxy in listed_proxies(lists[number], number)]
+
+    def histograms(self) -> dict[str, Histogram]:
+        timings = self._replica.timings
+        return {"commits": timings.commits, "fsyncs": timings.syncs}
+
+    def began_leading(self) -> None:
+        """What a leader counts begins anew."""
+        self._leads_since_ms = self._state.monotonic_ms()
+        self._proposal_sizes = NO_PROPOSAL
+
+    def applied(self, commands: list[bytes]) -> None:
+        """A batch was applied."""
+        if self.proposal_sizes is not None:
+            _, least, most = self._proposal_sizes
+            sizes = set(map(len, commands))
+            least = min(sizes) if least < 0 else min(least, *sizes)
+            self._proposal_sizes = (len(commands[-1]), least, max(most, *sizes))
+
+    def ensemble(self) -> Ensemble | None:
+        """The members of the cluster; None for a standalone server."""
+        replica, roster = self._replica, self._replica.roster
+        if replica.standalone:
+            return None
+        statuses = replica.members()
+        synced = {status.raft_id for status in statuses if replica.leads and not status.blocks}
+        peers = {
+            raft_id: Peer(
+                each.number,
+                each.peer.rpartition(":")[0],
+                split_address(each.peer)[1],
+                each.shown_election_port,
+                each.client or (self._own_client_address() if each.number == self._state.config.member else ""),
+                is_voter=raft_id in roster.voters,
+                is_synced=raft_id in synced,
+            )
+            for raft_id, each in roster.members.items()
+        }
+        return Ensemble(
+            peers=sorted(peers.values(), key=lambda peer: peer.number),
+            own=next((peer for peer in peers.values() if peer.number == self._state.config.member), None),
+            leader=next((peers.get(status.raft_id) for status in statuses if status.leads), None),
+            text=(Reader(self._state.tree.nodes[reconfig.CONFIG]).buffer() or b"").decode(errors="replace"),
+        )
+
+    def _own_client_address(self) -> str:
+        """Where clients connect, for a server line that does not say."""
+        for address in self._listeners.plain_addresses:
+            if isinstance(address, IPv4Address | IPv6Address):
+                return f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+        return ""
+
+    @property
+    def mode(self) -> str:
+        return self._replica.mode
+
+    @property
+    def reaches_leader(self) -> bool:
+        return self._replica.standalone or self._replica.reaches_leader
+
+    @property
+    def outstanding(self) -> int:
+        return self._replica.outstanding
+
+    @property
+    def proposal_sizes(self) -> tuple[int, int, int] | None:
+        return self._proposal_sizes if not self._replica.standalone and self._replica.leads else None
+
+    @property
+    def last_checkpoint(self) -> tuple[int, int] | None:
+        last = self._replica.timings.last_checkpoint
+        return last and (self._state.tree.base + last[0], last[1])
+
+    @property
+    def directories(self) -> tuple[str, str]:
+        directory = self._replica.directory
+        return directory.state_path, directory.log_path
+
+    def directory_bytes(self) -> tuple[int, int]:
+        """Sizes on disk of the checkpoint and of the log."""
+        state_path, log_path = self.directories
+        return _bytes_in(state_path), _bytes_in(log_path)
+
+
+def _bytes_in(path: str) -> int:
+    """What the files in a folder take on disk; one that vanishes meanwhile counts nothing."""
+    total_bytes = 0
+    with os.scandir(path) as entries:
+        for entry in entries:
+            try:
+                total_bytes += entry.stat().st_blocks * BLOCK_BYTES
+            except FileNotFoundError:
+                continue
+    return total_bytes

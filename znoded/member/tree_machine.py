@@ -1,0 +1,71 @@
+"""The tree as Raft's state machine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from znoded.member.offline_tree import OfflineTree
+from znoded.tree.history.segment import LOOSE_TABLES, find_damage
+from znoded.tree.tables import NODES, ReadTable, digest_input, take_everything
+from znoded.tree.tree import Tree
+
+
+class TreeMachine:
+    """A `StateMachine`. Commands and snapshots reach the tree through the front end, which has clients to tell."""
+
+    loose_tables = LOOSE_TABLES
+    check_loose = staticmethod(find_damage)
+
+    def __init__(
+        self,
+        tree: Tree,
+        apply_batch: Callable[[int, list[bytes]], None],
+        load: Callable[[ReadTable], None],
+        standalone: bool,
+    ) -> None:
+        self._tree = tree
+        self._apply_batch = apply_batch
+        self._load = load
+        self._standalone = standalone
+
+    @property
+    def level(self) -> int:
+        return self._tree.level
+
+    @property
+    def dirty_bytes(self) -> int:
+        return max(self._tree.dirty_bytes, self._tree.history.unstored_bytes // 2)  # it has each znode twice
+
+    def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
+        self._apply_batch(first_index, commands)
+
+    def work_ahead(self) -> None:
+        """Pack the history, which is a fifth of the cost of applying a write."""
+        if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced
+            self._tree.history.pack_ahead()
+
+    @staticmethod
+    def read_ahead(read_table: ReadTable) -> ReadTable:
+        """Of all tables that of the znodes is the one that takes long."""
+        nodes: Any = dict(read_table(NODES))  # which a dict is made of faster than of its items
+        return lambda table: nodes if table == NODES else read_table(table)
+
+    def load(self, read_table: ReadTable) -> None:
+        self._load(read_table)
+
+    def take_changes(self) -> Any:
+        return self._tree.take_changes()
+
+    def take_everything(self) -> Any:
+        return take_everything(self._tree)
+
+    def restore_changes(self, changes: Any) -> None:
+        self._tree.restore_changes(changes)
+
+    def digest_input(self) -> Any:
+        """All but the history, of which each member keeps what it likes."""
+        return digest_input(self._tree)
+
+    def offline(self) -> OfflineTree:
+        return OfflineTree()

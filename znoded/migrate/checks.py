@@ -1,0 +1,95 @@
+"""The named checks of a live migration: which steps each one guards, and what an operator's waivers leave. No I/O.
+
+Whatever can block a step is a `Problem` of one `Check`. `status.problems_of` finds those of the cluster and the old
+servers, `verify.verify` those of the data and the settings. A step judges all of them before it proposes anything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple
+
+from znoded.migrate.errors import MigrationError
+
+
+class Check(Enum):
+    """The name that `--waive` takes, then the steps that the check guards."""
+
+    LINK = "link", "cutover"
+    MEMBERS = "members", "verify", "cutover"
+    DIVERGED = "diverged", "cutover"
+    RETREAT = "retreat", "cutover"
+    SESSIONS = "sessions", "cutover"
+    PORTS_CLOSED = "ports-closed", "cutover", "finish", "thaw"
+    PORTS_REACHABLE = "ports-reachable", "cutover"
+    ADDRESSES = "addresses", "cutover"
+    PORTS_OPEN = "ports-open", "retreat"
+    OLD_LEADER = "old-leader", "discard"
+    STRAY_WRITES = "stray-writes", "finish", "freeze"
+    DIGEST = "digest", "verify", "cutover"
+    OLD_SERVERS = "old-servers", "verify"
+    ACL_SCHEMES = "acl-schemes", "verify", "cutover"
+    LIMITS = "limits", "verify", "cutover"
+    TTL_NODES = "ttl-nodes", "verify", "cutover"
+    SESSION_TIMEOUTS = "session-timeouts", "verify", "cutover"
+    MAX_BUFFER = "max-buffer", "verify", "cutover"
+    LOGINS = "logins", "verify", "cutover"
+    TLS = "tls", "verify", "cutover"
+    QUOTAS = "quotas", "verify", "cutover"
+    CONNECTIONS = "connections", "verify", "cutover"
+    SETTINGS = "settings", "verify", "cutover"
+    UNSUPPORTED = "unsupported", "verify", "cutover"
+    REHEARSAL = "rehearsal", "verify", "cutover"
+
+    def __init__(self, label: str, *steps: str) -> None:
+        self.label, self.steps = label, steps
+
+
+#: By name.
+CHECKS = {check.label: check for check in Check}
+
+
+class Problem(NamedTuple):
+    """Why a check fails. The text names the cause and the remedy."""
+
+    check: Check
+    text: str
+
+
+class UnknownCheck(MigrationError):
+    """A waiver names no check."""
+
+
+def checks_named(names: Iterable[str]) -> frozenset[Check]:
+    """A check of another step is accepted, so that one list serves a whole migration. Raises UnknownCheck."""
+    try:
+        return frozenset(CHECKS[name] for name in names)
+    except KeyError as error:
+        raise UnknownCheck(f"there is no check {error.args[0][:60]!r}; the checks are {', '.join(CHECKS)}") from None
+
+
+@dataclass(slots=True)
+class Judgement:
+    """The texts of the problems by the name of their check: those that block, and those that were waived."""
+
+    failed: dict[str, list[str]] = field(default_factory=dict)
+    waived: dict[str, list[str]] = field(default_factory=dict)
+
+    @property
+    def blockers(self) -> list[str]:
+        return [text for texts in self.failed.values() for text in texts]
+
+
+def judge(problems: Iterable[Problem], waived: Collection[Check]) -> Judgement:
+    """The checks stay in the order of their first problem."""
+    judgement = Judgement()
+    for check, text in problems:
+        (judgement.waived if check in waived else judgement.failed).setdefault(check.label, []).append(text)
+    return judgement
+
+
+def lines_of(texts_by_check: dict[str, list[str]]) -> list[str]:
+    """A line for each problem, which begins with the name to waive."""
+    return [f"[{name}] {text}" for name, texts in texts_by_check.items() for text in texts]

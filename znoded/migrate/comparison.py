@@ -1,0 +1,297 @@
+"""Compares the cluster's tree with the old servers' while it follows, and disturbs no client.
+
+ZooKeeper's digest also covers what its servers differ in by themselves. So a digest that differs proves nothing: a
+second link then fetches the leader's snapshot, and `differences` decides.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from znoded.config.old_ensemble import OldServer
+from znoded.jute.primitives import JuteError
+from znoded.migrate.checks import Check, Problem
+from znoded.migrate.conversation import REFUSED, Conversation
+from znoded.migrate.convert import stored_node, tree_digest
+from znoded.migrate.differences import Difference, Kind, differences
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.follower import NONCE_BYTES, Connect, Follower, Offload
+from znoded.migrate.link import Link
+from znoded.migrate.resync import Dump, Resync, tree_of
+from znoded.migrate.rounds import Rounds
+from znoded.migrate.state import STAT_AT, STORED_STAT, node_digest
+from znoded.migrate.tree_copy import copy_of
+from znoded.migrate.tree_walk import TreeWalk
+from znoded.net.reactor_types import Reactor
+from znoded.tree.migration.state import Phase
+from znoded.tree.tree import Tree
+from znoded.tree.znode import pzxid_of
+
+log = Logger()
+
+#: How long the cluster may need to apply what an old server has shown, and how often that is looked at.
+CATCH_UP_S, LOOK_S = 10.0, 0.01
+WALKS_MOST, RETRY_S = 3, 1.0
+#: While a problem stands, the next snapshot is fetched after a time that doubles from the first to the second.
+BACK_OFF_S, BACK_OFF_MOST_S = 1.0, 300.0
+#: Of each kind and server.
+DIFFERENCES_SHOWN = 3
+#: Added to the member's number, so that ZooKeeper's log tells the second link from the first.
+_SECOND_LINK = 1 << 16
+_NO_DIGEST = "ZooKeeper has sent no digest: 3.6 and later send one with each write, unless it is switched off"
+_RESYNC = ": if the others are right, stop that server, move its version-2 directories away and start it again"
+_LEADER = "ZooKeeper's leader"
+
+#: A znode's count of creates and its pzxid.
+_Counts = tuple[int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """`digest` is "equal", "different" or "unknown". `loss` names a write that one side lacks for certain."""
+
+    digest: str = "unknown"
+    problems: list[Problem] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    loss: str = ""
+
+
+class NotCompared(MigrationError):
+    """Why not."""
+
+
+class _Moment(NamedTuple):
+    """A copy of the cluster's tree, and where the migration stood then."""
+
+    tree: Tree
+    zxid: int
+    generation: int
+    epoch: int
+    digest: int | None
+
+
+class _Explained(NamedTuple):
+    """A comparison that passed. It holds while the leader is the same and the digests stay as far apart."""
+
+    epoch: int
+    gap: int | None
+    #: By path: ours, and the leader's.
+    counts: Mapping[bytes, tuple[_Counts, _Counts]]
+    outcome: Outcome
+
+
+class _Failed(NamedTuple):
+    """A comparison with a snapshot that did not pass. It holds for a while, if the link stays the same."""
+
+    generation: int
+    outcome: Outcome
+    wait_s: float
+    until_s: float
+
+
+class _Bystander:
+    """The `link.Host` of a second link, which changes nothing."""
+
+    outstanding_bytes = 0
+
+    def __init__(self, tree: Tree) -> None:
+        self.tree = tree
+
+    def propose(self, commands: list[bytes]) -> bool:
+        return False
+
+    def take_heard(self) -> Iterable[tuple[int, int]]:
+        return ()
+
+    def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
+        then(NotCompared("it sent no snapshot"))
+
+
+class Comparison:
+    """At any member. `connect` is for client ports, and `servers()` are the old servers."""
+
+    def __init__(
+        self,
+        tree: Tree,
+        member: int,
+        reactor: Reactor,
+        follower: Follower | None,
+        connect: Connect,
+        offload: Offload,
+        servers: Callable[[], list[OldServer]],
+    ) -> None:
+        self._tree, self._member, self._reactor = tree, member, reactor
+        self._follower, self._connect, self._offload, self._servers = follower, connect, offload, servers
+        self._explained = _Explained(0, 0, {}, Outcome())
+        self._failed: _Failed | None = None
+        #: Costs ZooKeeper nothing while the digests agree, or differ as they did at the last snapshot.
+        self.with_leader = Rounds(self._with_leader).next
+        #: Reads the whole tree from each of them.
+        self.with_every_server = Rounds(self._with_every_server).next
+
+    def end_back_off(self) -> None:
+        """The next comparison with the leader may fetch a snapshot at once."""
+        self._failed = self._failed and self._failed._replace(until_s=0.0)
+
+    async def _with_leader(self) -> Outcome:
+        if (moment := self._moment()) is None:
+            return Outcome()
+        ours, known = await self._offload(partial(tree_digest, moment.tree)), self._explained
+        if ours == moment.digest:
+            self._failed = None
+            return Outcome("equal")
+        if (moment.epoch, await self._offload(partial(_gap, moment, ours, known.counts))) == known[:2]:
+            self._failed = None
+            return known.outcome
+        wait_s = BACK_OFF_S
+        if (failed := self._failed) and failed.generation == moment.generation:
+            if self._reactor.seconds() < failed.until_s:
+                return failed.outcome
+            wait_s = min(2 * failed.wait_s, BACK_OFF_MOST_S)
+        outcome = await self._with_snapshot(moment, ours)
+        until_s = self._reactor.seconds() + wait_s
+        self._failed = _Failed(moment.generation, outcome, wait_s, until_s) if outcome.problems else None
+        return outcome
+
+    async def _with_snapshot(self, moment: _Moment, ours: int) -> Outcome:
+        digest, notes = ("unknown", [_NO_DIGEST]) if moment.digest is None else ("different", [])
+        try:
+            theirs = await self._leaders_tree(moment)
+            found = await self._differences(theirs, moment, theirs.zxid)
+        except (MigrationError, JuteError) as error:
+            failed = f"the tree was not compared with a snapshot of {_LEADER}: {error}"
+            if moment.digest is None:
+                return Outcome(digest, notes=[*notes, failed])
+            differs = f"the digest of the tree at zxid {moment.zxid:#x} is {ours}, ZooKeeper's is {moment.digest}"
+            return Outcome(digest, [Problem(Check.DIGEST, f"{differs}, and {failed}")])
+        # A counter that is behind at the leader is a reason to cut over: the cluster goes on from its own.
+        outcome = _judged(_LEADER, found, Check.DIGEST, (Kind.HARMLESS, Kind.COUNTER_BEHIND))
+        outcome = replace(outcome, digest=digest, notes=notes + outcome.notes)
+        if not outcome.problems:
+            paths = [each.path for each in found if each.path in moment.tree.nodes]
+            counts = {path: (_counts(moment.tree, path), _counts(theirs, path)) for path in paths}
+            gap = await self._offload(partial(_gap, moment, ours, counts))
+            for note in outcome.notes:
+                log.info("migration: {note}", note=note)
+            self._explained = _Explained(moment.epoch, gap, counts, outcome)
+        return outcome
+
+    async def _leaders_tree(self, moment: _Moment) -> Tree:
+        follower, migration, dumps = self._follower, self._tree.migration, list[Dump]()
+        if follower is None or migration is None or not migration.is_up:
+            raise NotCompared("there is no link" if follower else "this member has no [migrate] zoo_cfg")
+        problem = "no quorum port is open"
+        for address in dict.fromkeys(server.peer for server in self._servers() if not server.is_observer):
+            host, nonce = _Bystander(moment.tree), secrets.token_bytes(NONCE_BYTES)
+            link = Link(host, follower.ensemble, 0, _SECOND_LINK + self._member, nonce, True, dumps.append)
+            ended = await Conversation(self._reactor, follower.connect, address, link).ended
+            if dumps and link.epoch == moment.epoch:
+                theirs: Tree = await self._offload(partial(tree_of, dumps.pop(), moment.tree))
+                if theirs.zxid < moment.zxid and moment.zxid % (1 << 32):  # it informs before it applies
+                    raise NotCompared("it has not applied its last txns yet; try again")
+                return theirs
+            if dumps:
+                raise NotCompared("another server leads now; try again")
+            problem = problem if ended == REFUSED else f"{address}: {ended}"
+        raise NotCompared(problem)
+
+    async def _with_every_server(self) -> Outcome:
+        outcomes = await gatherResults([Deferred.fromCoroutine(self._with_server(each)) for each in self._servers()])
+        problems = [problem for each in outcomes for problem in each.problems]
+        return Outcome(problems=problems, notes=[note for each in outcomes for note in each.notes])
+
+    async def _with_server(self, server: OldServer) -> Outcome:
+        """An election or a pause of the server may break a walk off."""
+        why = "the cluster does not follow ZooKeeper"
+        for _ in range(WALKS_MOST):
+            try:
+                if (moment := self._moment()) is not None:
+                    return await self._walk(server, moment)
+            except NotCompared as error:
+                why = str(error)
+            await deferLater(self._reactor, RETRY_S)
+        return Outcome(problems=[Problem(Check.OLD_SERVERS, f"old server {server.number} was not compared: {why}")])
+
+    async def _walk(self, server: OldServer, moment: _Moment) -> Outcome:
+        """Raises NotCompared if the server let it in. Otherwise another try would be of no use."""
+        name, causes = f"old server {server.number}", []
+        for address in server.clients:
+            walk = TreeWalk(server.number, moment.tree, moment.zxid)
+            try:
+                if problem := await Conversation(self._reactor, self._connect, address, walk).ended:
+                    raise NotCompared(problem)
+                found = await self._differences(await self._offload(walk.their_tree), moment, walk.zxid)
+            except NotCompared as error:
+                if walk.is_let_in:
+                    raise
+                causes.append(f"{address}: {error}")
+                continue
+            outcome = _judged(name, found, Check.OLD_SERVERS, (Kind.HARMLESS,))
+            counts = {"that need a login to be read": walk.unreadable, "for which the time ran out": walk.unread}
+            but = "".join(f", but for {count} znodes {why}" for why, count in counts.items() if count)
+            return replace(outcome, notes=[f"{name} was compared{but}", *outcome.notes])
+        return Outcome(notes=[f"{name} was NOT compared: {'; '.join(causes) or 'it has no client address'}"])
+
+    def _moment(self) -> _Moment | None:
+        migration = self._tree.migration
+        if migration is None or migration.phase is not Phase.FOLLOWING or not migration.has_whole_tree:
+            return None
+        where = migration.legacy_zxid, migration.generation, migration.epoch, migration.digest
+        return _Moment(copy_of(self._tree), *where)
+
+    async def _differences(self, theirs: Tree, moment: _Moment, their_zxid: int) -> list[Difference]:
+        """Waits until the cluster has all that the server had when it was read. Raises NotCompared."""
+        deadline_s = self._reactor.seconds() + CATCH_UP_S
+        while self._tree.zxid < their_zxid and self._reactor.seconds() < deadline_s:
+            await deferLater(self._reactor, LOOK_S)
+        later = self._moment()
+        if later is None or later.generation != moment.generation:
+            raise NotCompared("the link or the phase changed meanwhile; try again")
+        if later.tree.zxid < their_zxid:
+            raise NotCompared(f"the cluster has not reached its zxid {their_zxid:#x} within {CATCH_UP_S:.0f} s")
+        found: list[Difference] = await self._offload(
+            lambda: list(differences(theirs, moment.tree, moment.zxid, later.tree))
+        )
+        return found
+
+
+def _judged(server: str, found: list[Difference], check: Check, harmless: Collection[Kind]) -> Outcome:
+    problems, notes, loss = [], [], ""
+    for kind in Kind:
+        of_kind = sorted((each.path, each.text) for each in found if each.kind is kind)
+        lines = [f"{server} {text}" for _, text in of_kind[:DIFFERENCES_SHOWN]]
+        if len(of_kind) > DIFFERENCES_SHOWN:
+            lines[-1] += f" (and {len(of_kind) - DIFFERENCES_SHOWN} more such znodes)"
+        if kind in harmless:
+            notes += [f"no write is lost, but {line}" for line in lines]
+        else:
+            remedy = _RESYNC if kind is Kind.LOST_WRITE and check is Check.OLD_SERVERS else ""
+            problems += [Problem(check, line + remedy) for line in lines]
+        loss = lines[0] if lines and kind is Kind.LOST_WRITE else loss
+    return Outcome(problems=problems, notes=notes, loss=loss)
+
+
+def _counts(tree: Tree, path: bytes) -> _Counts:
+    return tree.created.get(path, 0), pzxid_of(tree.nodes[path])
+
+
+def _gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
+    """What is left of the difference between the digests once the leader's known counts are put in for ours."""
+    if moment.digest is None:
+        return None
+    gap = moment.digest - our_digest
+    for path, (ours, (creates, pzxid)) in counts.items():
+        if path in moment.tree.nodes and _counts(moment.tree, path) == ours:
+            node = stored_node(moment.tree, path)
+            *before, _, aversion, owner, _ = STORED_STAT.unpack(node[STAT_AT:])
+            their_node = node[:STAT_AT] + STORED_STAT.pack(*before, creates, aversion, owner, pzxid)
+            gap -= node_digest(path, their_node) - node_digest(path, node)
+    return gap % (1 << 64)

@@ -1,0 +1,152 @@
+"""The one rule for how an old server's tree may differ from the cluster's. No I/O, but it walks both trees.
+
+Servers that committed the same txns still differ, because each replays its own fuzzy snapshots:
+
+    a pzxid, and the count of creates behind cversion      ZOOKEEPER-3125, 3145, 3249
+    an ACL that is missing from the cache, or another one  ZOOKEEPER-3306
+    /zookeeper/config, and the usage of quotas             no txn writes them alike
+
+Anything else that a server dates at or before the cluster's last txn has to be what the cluster has.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import NamedTuple
+
+from znoded.jute.stat import Stat
+from znoded.migrate.errors import shown
+from znoded.tree.paths import parent_of
+from znoded.tree.reconfig import CONFIG
+from znoded.tree.tree import Tree
+from znoded.tree.znode import czxid_of, data_of, lead, owner_of, parsed_stat
+
+_QUOTA_USAGE = re.compile(rb"/zookeeper/quota/.*/zookeeper_stats", re.DOTALL)
+_SEQUENCE_NUMBER = re.compile(rb"[0-9]{10}\Z")
+
+
+class Kind(Enum):
+    #: One side lacks a committed write.
+    LOST_WRITE = auto()
+    #: Under the same aversion. Nothing tells which side is right.
+    ACL = auto()
+    #: The counter of sequential names: the side with the lower one would give out numbers again.
+    COUNTER_AHEAD = auto()
+    COUNTER_BEHIND = auto()
+    HARMLESS = auto()
+
+
+class Difference(NamedTuple):
+    """The text continues the name of the old server."""
+
+    kind: Kind
+    path: bytes
+    text: str
+
+
+def _counter_lead(stat: Stat, other: Stat) -> int:
+    """A Stat's cversion is twice the creates less the children."""
+    return lead(stat.cversion + stat.num_children, other.cversion + other.num_children) // 2
+
+
+def differences(
+    theirs: Tree, ours: Tree, our_zxid: int, later: Tree | None = None, is_mixed: bool = False
+) -> Iterator[Difference]:
+    """Each znode of `theirs` was read at `our_zxid` or after it, and before `later`, if the cluster got that far.
+
+    `is_mixed`: parts of `ours` are from a later snapshot than `our_zxid`. Only nodes, ACLs and sessions are read.
+    """
+    gone, added = list(ours.nodes.keys() - theirs.nodes.keys()), []
+    for path, node in theirs.nodes.items():
+        own = ours.nodes.get(path)
+        if own == node and ours.acls.get(path) == theirs.acls.get(path):
+            continue
+        if path == CONFIG or _QUOTA_USAGE.fullmatch(path):
+            continue
+        their = parsed_stat(node)
+        if own is not None and is_same_znode(node, own):
+            yield from _of_znode(path, theirs, ours, our_zxid, later, is_mixed)
+        elif their.czxid > our_zxid:
+            added.append(path)
+            gone += [path] if own else []
+        else:
+            yield _lost(path, f"has {shown(path)} of zxid {their.czxid:#x}, which the cluster does not have")
+    if later is None:
+        yield from _unseen_changes(theirs, ours, our_zxid, sorted(gone), [] if is_mixed else added)
+        return
+    for path in sorted(gone):
+        if path != CONFIG and path in later.nodes and is_same_znode(ours.nodes[path], later.nodes[path]):
+            yield _lost(path, f"lacks {shown(path)} of zxid {czxid_of(ours.nodes[path]):#x}")
+
+
+def is_same_znode(node: bytes, other: bytes) -> bool:
+    """Whether one create made both."""
+    one, two = parsed_stat(node), parsed_stat(other)
+    return (one.czxid, one.ctime) == (two.czxid, two.ctime)
+
+
+def _lost(path: bytes, text: str) -> Difference:
+    return Difference(Kind.LOST_WRITE, path, text)
+
+
+def _of_znode(
+    path: bytes, theirs: Tree, ours: Tree, our_zxid: int, later: Tree | None, is_mixed: bool
+) -> Iterator[Difference]:
+    node, own, name = theirs.nodes[path], ours.nodes[path], shown(path)
+    their, our = parsed_stat(node), parsed_stat(own)
+    newest = later.nodes.get(path) if later else None
+    last = parsed_stat(newest) if newest and is_same_znode(newest, own) else None
+    if their.mzxid <= our_zxid and (their.mzxid, their.version) != (our.mzxid, our.version):
+        yield _lost(path, f"has {name} as of zxid {their.mzxid:#x}, the cluster as of {our.mzxid:#x}")
+    elif their.mzxid <= our_zxid and data_of(node) != data_of(own):
+        yield _lost(path, f"has other data in {name} than the cluster, both as of zxid {our.mzxid:#x}")
+    elif lead(their.version, our.version) < (their.mzxid > our_zxid and not is_mixed):
+        yield _lost(path, f"lacks changes of {name}: version {their.version} there, {our.version} here")
+    elif our.ephemeral_owner not in (0, their.ephemeral_owner):
+        yield _lost(path, f"has another owner of {name} than the cluster")
+    elif lead(their.aversion, our.aversion) < 0:
+        yield _lost(path, f"lacks changes of the ACL of {name}")
+    elif last and lead(their.aversion, last.aversion) > 0:
+        yield _lost(path, f"has changes of the ACL of {name} that the cluster lacks")
+    if their.aversion == our.aversion and theirs.acls.get(path) != ours.acls.get(path):
+        yield Difference(Kind.ACL, path, f"has another ACL of {name} than the cluster: set the right one again")
+    behind, ahead = -_counter_lead(their, our), _counter_lead(their, last) if last else 0
+    if behind > 0 or ahead > 0:
+        kind, by = (Kind.COUNTER_BEHIND, f"{behind} less") if behind > 0 else (Kind.COUNTER_AHEAD, f"{ahead} more")
+        remedy = f"create and delete {max(behind, ahead)} children of it that are not sequential"
+        counts = f"counts {by} creates below {name} than the cluster, so sequence numbers could repeat"
+        yield Difference(kind, path, f"{counts}: {remedy}")
+    elif their.pzxid != our.pzxid and their.pzxid <= our_zxid:
+        yield Difference(Kind.HARMLESS, path, f"has pzxid {their.pzxid:#x} at {name}, the cluster {our.pzxid:#x}")
+
+
+def _unseen_changes(
+    theirs: Tree, ours: Tree, our_zxid: int, gone: list[bytes], added: list[bytes]
+) -> Iterator[Difference]:
+    """The cluster has not seen the txns after `our_zxid`, so only a parent tells a deleted child from a lost one."""
+    added_below = Counter(map(parent_of, added))
+
+    def lacks_creates(parent: bytes) -> bool:
+        node, own = theirs.nodes.get(parent), ours.nodes.get(parent)
+        if node is None or own is None or not is_same_znode(node, own):
+            return False
+        return _counter_lead(parsed_stat(node), parsed_stat(own)) < added_below[parent]
+
+    for path in gone:
+        own, parent = ours.nodes[path], parent_of(path)
+        if parent not in theirs.nodes:
+            continue
+        pzxid, owner = parsed_stat(theirs.nodes[parent]).pzxid, owner_of(own)
+        # Before 3.6 a closeSession lists no paths, so its replay may leave the parent's pzxid behind. That of a delete
+        # can too, but a server that has dropped a live child looks the same.
+        if pzxid <= our_zxid and not (owner and owner not in theirs.sessions):
+            yield _lost(path, f"lacks {shown(path)}, and has not deleted it")
+        elif lacks_creates(parent):
+            yield _lost(path, f"lacks creates below {shown(parent)}, and children that the cluster has")
+    for path in added:
+        number, parent = _SEQUENCE_NUMBER.search(path), parent_of(path)
+        if number and lacks_creates(parent) and int(number[0]) < ours.created.get(parent, 0):
+            yield _lost(path, f"has given out the sequence number of {shown(path)} a second time")

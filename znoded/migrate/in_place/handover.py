@@ -1,0 +1,127 @@
+"""A member's part in `znoded migrate run`: the replicated board, and the ports that it takes over from ZooKeeper."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.error import CannotListenError
+from twisted.logger import Logger
+
+from znoded.feature_level import Level
+from znoded.migrate.control import StepRefused
+from znoded.migrate.in_place.steps import Cluster
+from znoded.net.reactor_types import Reactor
+from znoded.net.tls import TlsFilesError
+from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.tree.migration.board import Board
+from znoded.tree.migration.commands import set_board
+from znoded.tree.migration.state import Phase
+from znoded.tree.tree import Tree
+from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.files import Files
+
+log = Logger()
+
+#: In the data directory, while the member has the ports.
+PORTS_TAKEN = "client-ports-taken"
+READ_TIMEOUT_S = 5.0
+
+
+class BoardAccess:
+    """Reads and replaces the board."""
+
+    def __init__(self, tree: Tree, availability: Availability, replica: Replica, reactor: Reactor) -> None:
+        self._tree, self._availability, self._replica, self._reactor = tree, availability, replica, reactor
+
+    async def look(self) -> Cluster | None:
+        """A linearizable read. None without a leader, or before the cluster has the feature level of the board."""
+        if not self._availability.serving:
+            return None
+        if not self._replica.standalone:
+            confirmed: Deferred[bool] = Deferred()
+            self._replica.confirm_reads(
+                lambda is_confirmed: None if confirmed.called else confirmed.callback(is_confirmed)
+            )
+            if not await confirmed.addTimeout(READ_TIMEOUT_S, self._reactor).addErrback(lambda _timeout: False):
+                return None
+        tree, migration = self._tree, self._tree.migration
+        if tree.level < Level.SAFETY:
+            return None
+        if migration is None:
+            return Cluster("none", tree.zxid, False, Board())
+        is_switching = migration.phase is Phase.FOLLOWING and migration.is_holding
+        phase = "switching" if is_switching else migration.phase.name.lower()
+        return Cluster(phase, tree.zxid, migration.is_up, migration.board)
+
+    def propose(self, board: Board) -> None:
+        """A later `look` shows whether it had an effect. Raises StepRefused."""
+        if self._tree.migration is None or self._tree.level < Level.SAFETY:
+            raise StepRefused("this cluster is not migrating, or not all its members have version 0.4")
+        if not (self._availability.serving and self._replica.propose([set_board(wall_ms(), board)])):
+            raise StepRefused("the log takes no writes: the disk is full, or the member stops")
+
+
+class SharedPorts(Protocol):
+    """Listeners that can leave their ports to another process."""
+
+    def withhold(self) -> Awaitable[object]: ...
+
+    def resume(self) -> Awaitable[object]: ...
+
+
+class Handover:
+    """Opens and closes the ports, and remembers over a restart whose they are."""
+
+    def __init__(
+        self, data_dir: str, ports: Sequence[SharedPorts], drop_clients: Callable[[], None], files: Files
+    ) -> None:
+        self.has_ports = False
+        self._path = os.path.join(data_dir, PORTS_TAKEN)
+        self._ports, self._drop_clients, self._files = ports, drop_clients, files
+        self._lock = DeferredLock()
+
+    async def start(self) -> None:
+        """Before any of the listeners is opened."""
+        self.has_ports = os.path.exists(self._path)
+        if not self.has_ports:
+            log.info(
+                "migration: the client ports stay closed until znoded migrate run hands them over. If ZooKeeper no "
+                "longer has them, repeat that command, or remove migrate.in_place and restart this member"
+            )
+            await self._withhold()
+
+    async def take_ports(self) -> None:
+        """Raises StepRefused."""
+        async with self._lock:
+            if self.has_ports:
+                return
+            try:
+                for each in self._ports:
+                    await each.resume()
+                self._files.replace(self._path, b"")
+            except (CannotListenError, TlsFilesError, OSError) as error:
+                await self._withhold()
+                raise StepRefused(f"the member cannot take over ZooKeeper's ports: {error}") from error
+            self.has_ports = True
+
+    async def release_ports(self) -> None:
+        """Raises StepRefused."""
+        async with self._lock:
+            if not self.has_ports:
+                return
+            try:
+                self._files.remove(self._path)
+                self._files.sync_directory(os.path.dirname(self._path))
+            except OSError as error:
+                raise StepRefused(f"the member cannot remove {self._path}: {error.strerror}") from error
+            await self._withhold()
+            self._drop_clients()
+            self.has_ports = False
+
+    async def _withhold(self) -> None:
+        for each in self._ports:
+            await each.withhold()

@@ -1,0 +1,299 @@
+"""What `znoded migrate run` derives from a zoo.cfg before it changes anything, and the member's files that follow."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import javaproperties
+
+from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
+from znoded.config.addresses import PORT_MOST, endpoint_at
+from znoded.config.values import place_of
+from znoded.config.zoo_cfg import sources
+from znoded.config.zoo_cfg.sasl import jaas_file
+from znoded.config.zoo_cfg.servers import WILDCARDS, server_line
+from znoded.config.zoo_cfg.translation import Translation
+from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.edits import CLIENT_PORT_KEYS, DISABLED, LOOPBACK, with_private_port, without_client_ports
+from znoded.migrate.in_place.ports import Ports, candidates, first_free, port_count
+from znoded.migrate.in_place.rendezvous import Offer
+from znoded.status.process import release_text
+from znoded.volume import contents_of
+
+#: In ZooKeeper's data directory, which is sure to be on a disk that lasts.
+WORK_DIR = "znoded"
+FIRST_MEMBER, MEMBER_COUNT = 101, 255
+_STANDALONE = (
+    "a standalone ZooKeeper has no quorum port to follow. Stop it and run znoded serve --zoo-cfg, which keeps its data "
+    "and sessions. For a migration with a way back (3.5 or later), first restart it as an ensemble of one: add "
+    "standaloneEnabled=false, initLimit=10, syncLimit=5 and server.1=127.0.0.1:2888:3888 to zoo.cfg, and write 1 into "
+    "the file myid in its dataDir"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """One of ZooKeeper's files. The texts are its bytes as Latin-1."""
+
+    path: str
+    before: str
+    after: str
+    owner: tuple[int, int]
+    mode: int
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """All paths are absolute."""
+
+    zoo_cfg: str
+    #: ZooKeeper's dataDir, then its dataLogDir if that is another one.
+    directories: list[str]
+    edits: list[Edit]
+    offer: Offer
+    first_port: int
+    ports: Ports
+    #: Where the other machines reach this one; empty: at every interface.
+    interface: str
+    config_path: str
+    #: The user and group that the member runs as.
+    owner: tuple[int, int]
+    #: The member's configuration, without the members and `[migrate]`.
+    table: dict[str, Any]
+    #: ZooKeeper's settings: the keys of its files, and its JVM flags.
+    keys: dict[str, str]
+    flags: list[str]
+    notes: list[str]
+    #: What the members answer to `srvr` until they are restarted, also if znoded is upgraded meanwhile.
+    release: str = field(default_factory=release_text)
+
+    @property
+    def server(self) -> int:
+        return self.offer.server
+
+    @property
+    def servers(self) -> list[int]:
+        return sorted(map(int, self.offer.lines))
+
+    @property
+    def voters(self) -> int:
+        return sum(not server_line(line).observer for line in self.offer.lines.values())
+
+    @property
+    def data_dir(self) -> str:
+        """The member's."""
+        return str(self.table["data_dir"])
+
+    @property
+    def log_dir(self) -> str | None:
+        """The member's, if it has one."""
+        return self.table.get("log", {}).get("dir")  # type: ignore[no-any-return]
+
+    @property
+    def ensemble_dir(self) -> Path:
+        """Has the description of the ensemble that `[migrate]` names."""
+        return Path(f"{self.config_path}.ensemble")
+
+
+def _collected(path: str) -> Translation:
+    settings = Translation(path, {})
+    try:
+        sources.collect(settings, {})
+    except (OSError, ValueError) as error:
+        raise MigrationError(f"{path} cannot be read: {sources.reason(error)}") from error
+    return settings
+
+
+def work_dir_of(path: str) -> Path:
+    """Where a run with this zoo.cfg keeps its state. Raises MigrationError."""
+    if not (data_dir := _collected(path).text("dataDir")):
+        raise MigrationError(f"{path} has no dataDir; give the zoo.cfg that this machine's ZooKeeper runs with")
+    return Path(os.path.abspath(data_dir), WORK_DIR)
+
+
+def check_unedited(path: str) -> None:
+    """For a zoo.cfg without a plan. Raises MigrationError if a run has edited it or its dynamic file, or OSError."""
+    for each in filter(None, (path, _collected(path).text("dynamicConfigFile"))):
+        if os.path.isfile(each) and DISABLED.encode() in read_bytes(each, MAX_TEXT_BYTES):
+            raise MigrationError(
+                f"{each} was edited by znoded migrate run, and {work_dir_of(path)} has no plan. If dataDir is "
+                "relative, run this from the same directory as before; if the plan was moved, put it back. If it is "
+                f"lost, go back by hand, and restore the lines that begin with {DISABLED.strip()!r}"
+            )
+
+
+def make_plan(
+    path: str, first_port: int, config_path: str | None, data_dir: str | None, owner: tuple[int, int] | None
+) -> Plan:
+    """Changes nothing. Raises MigrationError, ConfigError or OSError."""
+    path, work_dir = os.path.abspath(path), work_dir_of(path)
+    config, notes = load_zoo_cfg(path, as_zookeeper=True)
+    if not config.cell.members:
+        raise MigrationError(_STANDALONE)
+    if first_port + port_count(len(config.cell.members)) - 1 > PORT_MOST:
+        raise MigrationError(f"--first-port leaves no room for {port_count(len(config.cell.members))} ports")
+    translation = zoo_cfg.read(path, {}, os.environ, as_zookeeper=True)
+    lines = {str(int(key[7:])): translation.settings[key].value for key in translation.matching(r"server\..*")}
+    plain, secure = _client_places(translation, config, lines[str(config.member)])
+    interface = _place(config.peer_listen)[0]
+    reserved = {int(port) for line in lines.values() for port in re.findall(r"[:;]\s*([0-9]+)\b", line)}
+    ports = first_free(candidates(first_port, config.cell.members, config.member), interface, reserved)
+    directories = [config.data_dir, *filter(None, [config.log.dir])]
+    table = translation.table | {
+        "member": member_numbers(list(config.cell.members))[config.member],
+        "data_dir": os.path.abspath(data_dir or work_dir / "data"),
+        "admin": {"listen": endpoint_at(str(ports.admin), LOOPBACK)},
+        "log": {key: value for key, value in translation.table.get("log", {}).items() if key != "dir"},
+    }
+    if config.log.dir and not data_dir:
+        table["log"]["dir"] = os.path.join(config.log.dir, "znoded-log")
+    table["cluster"] = {key: value for key, value in table["cluster"].items() if key not in ("members", "dynamic_file")}
+    table["cluster"]["listen"] = endpoint_at(str(ports.peer), interface)
+    status = os.stat(config.data_dir)
+    plan = Plan(
+        path,
+        directories,
+        _edits(path, config, ports.private),
+        Offer(config.member, ports.peer, lines, plain, secure),
+        first_port,
+        ports,
+        interface,
+        os.path.abspath(config_path or work_dir / "znoded.toml"),
+        owner or (status.st_uid, status.st_gid),
+        table,
+        *_settings(translation),
+        [*notes, *_notes(config, ports, has_plain=plain is not None)],
+    )
+    _check_paths(plan)
+    return plan
+
+
+def member_numbers(servers: list[int]) -> dict[int, int]:
+    """By server id. No member may have a server's, or their session ids could collide."""
+    numbers = (number % MEMBER_COUNT for number in range(FIRST_MEMBER, FIRST_MEMBER + MEMBER_COUNT))
+    return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
+
+
+def _place(endpoint: str) -> tuple[str, int]:
+    place = place_of(endpoint)
+    assert place is not None, "a zoo.cfg gives TCP endpoints"
+    return "" if place.interface in (*WILDCARDS, "0.0.0.0") else place.interface, place.port
+
+
+def _client_places(translation: Translation, config: Config, own_line: str) -> list[tuple[str, int] | None]:
+    """The translation gives a member a client port where ZooKeeper has none."""
+    has_plain = "clientPort" in translation.settings or server_line(own_line).client_port is not None
+    listeners = config.client.listen if has_plain else (), config.client.tls_listen
+    places = [_place(each[0]) if each else None for each in listeners]
+    if not any(places) or any(place and not place[1] for place in places):
+        raise MigrationError(f"{translation.path} gives server.{config.member} no fixed client port to take over")
+    return places
+
+
+def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
+    keys = [*CLIENT_PORT_KEYS, *(["metricsProvider.className"] if config.metrics.listen else [])]
+    edits = []
+    for each in filter(None, (path, config.cell.dynamic_file)):
+        before, status = read_bytes(each, MAX_TEXT_BYTES), os.stat(each)
+        after = without_client_ports(before, config.member, keys)
+        after = with_private_port(after, private_port) if each == path else after
+        if after != before:
+            texts = before.decode("latin-1"), after.decode("latin-1")
+            edits.append(Edit(each, *texts, (status.st_uid, status.st_gid), status.st_mode & 0o7777))
+    return edits
+
+
+def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
+    """With absolute paths, since the member has another working directory."""
+    keys, flags = {}, []
+    for key, setting in translation.settings.items():
+        value = setting.value
+        if key == sources.JAAS_FILE:
+            value = jaas_file(translation.path, os.environ) or value
+        elif value and key.endswith(("Store.location", "Store.passwordPath")):
+            value = os.path.abspath(value)
+        if setting.source:
+            flags.append(f"-D{'' if sources.UNPREFIXED.fullmatch(key) else sources.PREFIX}{key}={value}")
+        elif key != "dynamicConfigFile" and not key.startswith("server."):
+            keys[key] = value
+    return keys, flags
+
+
+def _notes(config: Config, ports: Ports, has_plain: bool) -> list[str]:
+    notes = []
+    if config.admin.listen:
+        notes.append(
+            f"ZooKeeper's AdminServer port is not taken over; the member's admin listener is {LOOPBACK}:{ports.admin} "
+            "until you change admin.listen, after the migration"
+        )
+    if not has_plain:
+        notes.append(f"until it is stopped, ZooKeeper takes connections without TLS at {LOOPBACK}:{ports.private}")
+    if sum(member.role == "voter" for member in config.cell.members.values()) < 3:
+        notes.append("with fewer than three voters, nobody is served while a ZooKeeper server restarts")
+    return notes
+
+
+def _check_paths(plan: Plan) -> None:
+    for path in (*(edit.path for edit in plan.edits), *plan.directories):
+        if not os.access(path, os.W_OK):
+            raise MigrationError(f"{path} is not writable; run this as its owner or as root")
+    for path in filter(None, (plan.data_dir, plan.log_dir)):
+        if os.path.lexists(path) and (not os.path.isdir(path) or contents_of(path)):
+            raise MigrationError(f"{path} is not an empty directory; the member needs a new one")
+    if os.path.lexists(plan.config_path):
+        raise MigrationError(f"{plan.config_path} exists; remove it, or name another file with --config")
+    for path in (plan.data_dir, os.path.dirname(plan.config_path)):
+        nearest = next(each for each in (Path(path), *Path(path).parents) if each.exists())
+        if not (nearest.is_dir() and os.access(nearest, os.W_OK)):
+            raise MigrationError(f"{path} cannot be created: {nearest} is not a writable directory")
+
+
+# ---- once all offers are known
+
+
+def host_of(server: int, offers: Mapping[int, Offer]) -> str:
+    """The same on every machine: what the others call it. Its own line may have a wildcard or a private address."""
+    views = (offers[each].host_of(server) for each in (*sorted(offers.keys() - {server}), server))
+    return next(filter(None, views), LOOPBACK)
+
+
+def address_of(place: tuple[str, int], host: str) -> str:
+    """HOST:PORT of a listener of the machine `host`."""
+    interface, port = place
+    return f"[{interface}]:{port}" if ":" in interface else f"{interface or host}:{port}"
+
+
+def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
+    """ZooKeeper's settings as they were before any edit, with the host and the client address of every server."""
+    keys = dict(plan.keys)
+    for server, offer in sorted(offers.items()):
+        line, host = server_line(offer.lines[str(server)]), host_of(server, offers)
+        election_port = re.findall(r":([0-9]+)", re.sub(r"\[.*?\]", "", offer.lines[str(server)]))[1]
+        client = f";{address_of(offer.plain, host)}" if offer.plain else ""
+        role = "observer" if line.observer else "participant"
+        keys[f"server.{server}"] = f"{host}:{line.port}:{election_port}:{role}{client}"
+    return {
+        "zoo.cfg": javaproperties.dumps(keys, timestamp=False),
+        "java.env": f"SERVER_JVMFLAGS={shlex.quote(' '.join(plan.flags))}\n",
+    }
+
+
+def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
+    """Needs the `ensemble_files` on disk. Raises ConfigError."""
+    members, numbers = {}, member_numbers(plan.servers)
+    for server, offer in offers.items():
+        line, host = server_line(offer.lines[str(server)]), host_of(server, offers)
+        member = {"peer": f"{host}:{offer.peer_port}", "role": "learner" if line.observer else "voter"}
+        if line.client_port is not None:  # Curator takes its addresses from such lines, and from no others
+            member["client"] = f"{host if line.client_host in WILDCARDS else line.client_host}:{line.client_port}"
+        members[str(numbers[server])] = member
+    secure = [address_of(each.secure, host_of(server, offers)) for server, each in offers.items() if each.secure]
+    migrate = {"zoo_cfg": str(plan.ensemble_dir / "zoo.cfg"), "client_addresses": sorted(secure), "in_place": True}
+    return parse(plan.table, {"cluster.members": members, "migrate": migrate}, source=plan.config_path)

@@ -1,0 +1,68 @@
+"""The ports that a machine needs beside ZooKeeper's. The others can find them without being told."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Collection
+from typing import NamedTuple
+
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.edits import LOOPBACK
+
+FIRST_PORT = 7800
+#: How many sets of ports a server tries.
+ATTEMPTS = 4
+
+
+class Ports(NamedTuple):
+    """The other machines reach the first two; the others are on loopback."""
+
+    rendezvous: int
+    peer: int
+    admin: int
+    #: ZooKeeper's client port after the member has taken the real ones.
+    private: int
+
+
+def port_count(server_count: int) -> int:
+    """How many ports from the first one on an ensemble may use."""
+    return ATTEMPTS * server_count * len(Ports._fields)
+
+
+def candidates(first_port: int, servers: Collection[int], server: int) -> list[Ports]:
+    """In the order of preference. No two servers have a port in common, so they can share a machine."""
+    size = len(Ports._fields)
+    starts = range(first_port, first_port + port_count(len(servers)), size)[
+        sorted(servers).index(server) :: len(servers)
+    ]
+    return [Ports(*range(start, start + size)) for start in starts]
+
+
+def first_free(choices: list[Ports], interface: str, reserved: Collection[int]) -> Ports:
+    """`reserved` are ports that the ensemble uses at times. Raises MigrationError."""
+    for ports in choices:
+        places = zip((interface, interface, LOOPBACK, LOOPBACK), ports, strict=True)
+        if all(port not in reserved and _is_free(host, port) for host, port in places):
+            return ports
+    ranges = ", ".join(f"{ports[0]}-{ports[-1]}" for ports in choices)
+    raise MigrationError(f"each of the port ranges {ranges} has a port in use; give every machine another --first-port")
+
+
+def listen_at(interface: str, port: int) -> socket.socket:
+    """An empty interface stands for all. Raises OSError."""
+    if not interface and socket.has_dualstack_ipv6():
+        return socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True)
+    return socket.create_server((interface, port), family=socket.AF_INET6 if ":" in interface else socket.AF_INET)
+
+
+def _is_free(interface: str, port: int) -> bool:
+    try:
+        listen_at(interface, port).close()
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise MigrationError(
+                f"cannot listen on {interface or '*'}:{port}: {error.strerror}; is this the zoo.cfg of this machine?"
+            ) from error
+        return False
+    return True

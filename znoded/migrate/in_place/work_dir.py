@@ -1,0 +1,150 @@
+"""The directory in which a run keeps its plan and its progress, so that it resumes after a crash."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+import tempfile
+import time
+from collections.abc import Mapping
+from dataclasses import asdict
+from enum import Enum
+from pathlib import Path
+from typing import BinaryIO
+
+from znoded.config.toml_writing import to_toml
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.plan import Edit, Plan, ensemble_files, member_config
+from znoded.migrate.in_place.ports import Ports
+from znoded.migrate.in_place.rendezvous import Offer, offer_of
+from znoded.zab_raft.storage.files import Files
+
+FORMAT = 1
+
+
+class Mark(Enum):
+    """A fact about the run. It holds while there is a file of this name."""
+
+    AGREED = "agreed"
+    EDITING = "editing"
+    EDITED = "edited"
+    UNDO = "undo"
+    MAY_LEAVE = "may-leave"
+
+
+class WorkDir:
+    """Its methods raise OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def has(self, mark: Mark) -> bool:
+        return (self.path / mark.value).exists()
+
+    def record(self, mark: Mark) -> None:
+        write_file(self.path / mark.value, b"")
+
+    def erase(self, mark: Mark) -> None:
+        (self.path / mark.value).unlink(missing_ok=True)
+        Files().sync_directory(str(self.path))
+
+    def lock(self, name: str) -> BinaryIO | None:
+        """A file that is locked until all its descriptors are closed; None if another process has it."""
+        file = open_to_append(self.path / f"{name}.lock")
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            file.close()
+            return None
+        return file
+
+    def read_plan(self) -> Plan | None:
+        """Raises MigrationError for a plan that cannot be used."""
+        path = self.path / "plan.json"
+        try:
+            with path.open() as file:
+                if os.fstat(file.fileno()).st_uid != os.geteuid():  # it names files to overwrite
+                    raise MigrationError(f"{path} is another user's; run this as the user who began the migration")
+                fields = json.load(file)
+            if fields.pop("format") != FORMAT:
+                raise MigrationError(f"{path} was written by another version of znoded; go on with that version")
+            edits = [Edit(**each | {"owner": tuple(each["owner"])}) for each in fields["edits"]]
+            parts = {"offer": offer_of(fields["offer"]), "ports": Ports(*fields["ports"]), "edits": edits}
+            return Plan(**fields | parts | {"owner": tuple(fields["owner"])})
+        except FileNotFoundError:
+            return None
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise MigrationError(f"{path} is corrupt; ZooKeeper's original files are in {self.path}/saved") from error
+
+    def write_plan(self, plan: Plan) -> None:
+        for edit in plan.edits:
+            self.save(os.path.basename(edit.path), edit.before.encode("latin-1"))
+        write_file(self.path / "plan.json", json.dumps({"format": FORMAT, **asdict(plan)}, indent=1).encode())
+
+    def save(self, name: str, content: bytes) -> None:
+        """Keep a copy for the operator."""
+        (self.path / "saved").mkdir(mode=0o700, exist_ok=True)
+        write_file(self.path / "saved" / name, content)
+
+    def read_offers(self) -> dict[int, Offer]:
+        """Empty until the member's files are written."""
+        path = self.path / "offers.json"
+        try:
+            offers = map(offer_of, json.loads(path.read_bytes()))
+            return {offer.server: offer for offer in offers}
+        except FileNotFoundError:
+            return {}
+        except (ValueError, TypeError) as error:
+            raise MigrationError(f"{path} is corrupt; remove it, and repeat the command on every machine") from error
+
+    def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
+        """Its configuration and its directories. Raises ConfigError."""
+        plan.ensemble_dir.parent.mkdir(parents=True, exist_ok=True)
+        for path in filter(None, (str(plan.ensemble_dir), plan.data_dir, plan.log_dir)):
+            os.makedirs(path, mode=0o750, exist_ok=True)
+            give_to(path, plan.owner)
+        for name, text in ensemble_files(plan, offers).items():
+            write_file(plan.ensemble_dir / name, text.encode(), plan.owner)
+        write_file(Path(plan.config_path), to_toml(member_config(plan, offers)).encode(), plan.owner)
+        write_file(self.path / "offers.json", json.dumps([asdict(offer) for offer in offers.values()]).encode())
+
+    def put_away(self, plan: Plan) -> Path:
+        """After an undo: no supervisor can start the member, and a new run begins anew. Returns the new path."""
+        suffix = f".undone-{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
+        for path in (Path(plan.config_path), plan.ensemble_dir):
+            if path.exists() and path.parent != self.path:
+                shutil.move(path, self.path / "saved" / f"{path.name}{suffix}")
+        if plan.log_dir and os.path.exists(plan.log_dir):
+            os.rename(plan.log_dir, plan.log_dir + suffix)
+        target = self.path.rename(f"{self.path}{suffix}")
+        Files().sync_directory(str(self.path.parent))
+        return target
+
+
+def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None) -> None:
+    """Atomically and durably, for its owner's eyes only: it may have passwords."""
+    descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=".znoded-")
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(descriptor)
+        if owner is not None:
+            give_to(temporary, owner)
+        os.replace(temporary, path)
+    finally:
+        Path(temporary).unlink(missing_ok=True)
+    Files().sync_directory(str(path.parent))
+
+
+def open_to_append(path: Path) -> BinaryIO:
+    """For its owner's eyes only, and never through a link: root may be writing below another user's directory."""
+    return open(path, "ab", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600))
+
+
+def give_to(path: str | Path, owner: tuple[int, int]) -> None:
+    """Only root can, and anybody else runs the member as themselves."""
+    if os.geteuid() == 0:
+        os.chown(path, *owner, follow_symlinks=False)

@@ -1,0 +1,149 @@
+"""What a live migration means for a member's clients: when they are sent away, and what waits for ZooKeeper."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import NEW
+from znoded.server.handshake import Handshake
+from znoded.server.state import ServerState
+from znoded.server.subscribers import Subscribers
+from znoded.tree.migration.commands import barrier
+from znoded.tree.migration.state import Phase
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from znoded.jute.txns import Change, Txn
+
+log = Logger()
+
+#: After a retreat, Curator has this long to read ZooKeeper's addresses before it is made to reconnect.
+RETREAT_S = 2.0
+_PHASE_LINES = {
+    None: "migration finished: new sessions get secret passwords",
+    Phase.FOLLOWING: "migration: ZooKeeper orders the writes",
+    Phase.OWN: "migration: this cell orders the writes",
+    Phase.FROZEN: "migration: frozen for an export; writes wait for ZooKeeper or for znoded export --live --abort",
+}
+
+
+class MigrationListener:
+    """The `Listener` of a front end. Those who take part in the migration subscribe to its events."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        backend: Backend,
+        reactor: IReactorTime,
+        handshake: Handshake,
+        track_sessions: Callable[[], None],
+    ) -> None:
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._reactor = reactor
+        self._handshake = handshake
+        self._track_sessions = track_sessions
+        #: A command is to go to ZooKeeper: the link that sends it, its log index, and the command.
+        self.to_forward: Subscribers[[int, int, bytes]] = Subscribers()
+        #: ZooKeeper took a client's write after the cutover: the link that saw it, and its txn.
+        self.stray_writes: Subscribers[[int, Txn]] = Subscribers()
+        #: A change of ZooKeeper's is about to be applied: its txn, and the change.
+        self.to_rehearse: Subscribers[[Txn, Change]] = Subscribers()
+        #: A member's note to the others was applied.
+        self.notes: Subscribers[[bytes]] = Subscribers()
+        #: A batch was applied, or a snapshot loaded.
+        self.changed: Subscribers[[]] = Subscribers()
+        self._token = secrets.randbits(62)
+        #: One barrier is under way and the next one collects, so that a flood of handshakes does not reach ZooKeeper.
+        self._asked: list[Callable[[bool], None]] = []
+        self._collecting: list[Callable[[bool], None]] = []
+
+    def confirm(self, then: Callable[[bool], None]) -> None:
+        """Call `then(True)` when all that ZooKeeper has committed is applied here, `then(False)` without a link."""
+        self._collecting.append(then)
+        self._ask()
+
+    def _ask(self) -> None:
+        if self._asked or not self._collecting:
+            return
+        self._asked, self._collecting = self._collecting, []
+        self._token += 1
+        if not self._backend.propose([barrier(wall_ms(), self._token)]):
+            self._fail_barriers()
+
+    def _fail_barriers(self) -> None:
+        waiting, self._asked, self._collecting = self._asked + self._collecting, [], []
+        for then in waiting:
+            then(False)
+
+    def state_replaced(self) -> None:
+        """A barrier may have passed unseen."""
+        self._fail_barriers()
+        self.changed()
+
+    # ---- what the tree calls
+
+    def forward(self, link: int, index: int, command: bytes) -> None:
+        self.to_forward(link, index, command)
+
+    def rehearse(self, txn: Txn, change: Change) -> None:
+        self.to_rehearse(txn, change)
+
+    def noted(self, payload: bytes) -> None:
+        self.notes(payload)
+
+    def stray_write(self, link: int, txn: Txn) -> None:
+        self.stray_writes(link, txn)
+
+    def drop_clients(self) -> None:
+        state = self._state
+        state.admission.abort(lambda connection: connection.state is not NEW)
+        self._handshake.forget_all()
+        self._fail_barriers()
+        state.sessions.reopen([live for live in state.sessions if live.closing])
+
+    def sessions_loaded(self) -> None:
+        self._state.sessions.forget_all()
+        self._track_sessions()
+
+    def phase_changed(self) -> None:
+        state = self._state
+        migration = state.tree.migration
+        for connection in state.admission:
+            connection.route_sync(self._availability.follows)
+        if state.tree.orders_writes:
+            state.sessions.grant_all(state.monotonic_ms())
+            self._reactor.callLater(0, self.barrier_passed, self._token)  # the marker was one too
+        if migration is not None and migration.phase is Phase.DIVERGED:
+            log.error(
+                "migration: DIVERGED from ZooKeeper, clients are refused: {reason}; see znoded migrate status",
+                reason=migration.reason.decode(errors="replace"),
+            )
+        else:
+            line = _PHASE_LINES[migration.phase if migration else None]
+            log.info("{line} (zxid {zxid:#x})", line=line, zxid=state.zxid)
+
+    def barrier_passed(self, token: int) -> None:
+        if token == self._token:
+            asked, self._asked = self._asked, []
+            for then in asked:
+                then(True)
+            self._ask()
+
+    def retreated(self) -> None:
+        self._reactor.callLater(RETREAT_S, self._make_clients_reconnect)
+
+    def _make_clients_reconnect(self) -> None:
+        migration = self._state.tree.migration
+        if migration is not None and migration.own_config is not None:
+            self._state.admission.abort(lambda connection: connection.state is not NEW)

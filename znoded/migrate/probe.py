@@ -1,0 +1,212 @@
+"""Finds out what listens at an address of ZooKeeper's. Only a refused connection or this cluster counts as closed."""
+
+from __future__ import annotations
+
+import errno
+import re
+from collections.abc import Callable
+from enum import IntEnum, auto
+from typing import Any, NamedTuple
+
+from OpenSSL import SSL
+from twisted.internet.defer import Deferred, gatherResults, succeed
+from twisted.internet.error import ConnectionDone, ConnectionRefusedError
+from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
+from twisted.internet.protocol import Factory, Protocol
+from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from znoded.config.addresses import split_address
+from znoded.migrate.follower import Connect
+from znoded.net.reactor_types import Reactor
+from znoded.server.cluster_probe import THIS_CLUSTER, question_for
+from znoded.status.process import release_text
+from znoded.tree.sessions import as_long
+
+#: The IP addresses of a host; those of IPv6 are in brackets.
+Resolve = Callable[[str], Deferred[list[str]]]
+
+#: For all that is done at one address.
+PROBE_S = 2.0
+#: Begins the text for an address that neither refuses nor accepts a connection.
+UNREACHABLE = "cannot be checked"
+#: The text for one that accepts a connection and gives no known answer.
+UNIDENTIFIED = "is open (it does not say what it is)"
+#: Enough for `cons` with 20,000 connections.
+_ANSWER_BYTES_MOST = 4 << 20
+_IPS_MOST = 16
+#: This machine has no IPv6.
+_NO_FAMILY = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENETUNREACH)
+_CONNECTION = re.compile(rb"^ ?/(\S{1,80}:[0-9]{1,5})\[[0-9]+\]\([^\n]*?\bsid=0x([0-9a-f]{1,16})\b", re.MULTILINE)
+
+
+class Found(IntEnum):
+    """Of a name with several IP addresses, the greatest counts."""
+
+    NO_IPV6 = auto()
+    CLOSED = auto()
+    UNREACHABLE = auto()
+    #: A server of an ensemble, as far as it says.
+    ZOOKEEPER = auto()
+    #: Anything else that accepts connections.
+    OTHER = auto()
+
+
+class Finding(NamedTuple):
+    """`text` follows the address in a message. It is empty if the address is closed."""
+
+    found: Found
+    text: str = ""
+    is_tls: bool = False
+
+
+_CLOSED = Finding(Found.CLOSED)
+_UNIDENTIFIED = Finding(Found.OTHER, UNIDENTIFIED)
+
+
+def finding_of(answer: bytes) -> Finding:
+    """What the answer to `question_for` shows."""
+    mode = re.search(rb"^Mode: ([a-z-]{1,20})$", answer, re.MULTILINE)
+    if answer == THIS_CLUSTER:
+        return _CLOSED
+    if release_text().encode() in answer:
+        return Finding(Found.OTHER, "is open (another znoded cluster)")
+    if b"not currently serving" in answer:
+        return Finding(Found.OTHER, "is open (a server without a quorum)")
+    if b"not in the whitelist" in answer:
+        return Finding(Found.ZOOKEEPER, "is open (ZooKeeper)")
+    if mode is None:
+        return _UNIDENTIFIED
+    is_of_ensemble = mode[1] in (b"leader", b"follower", b"observer")
+    return Finding(Found.ZOOKEEPER if is_of_ensemble else Found.OTHER, f"is open (ZooKeeper, {mode[1].decode()})")
+
+
+@implementer(IOpenSSLClientConnectionCreator)
+class _Exchange(Protocol):
+    """Sends a request and collects the answer. It also makes its own TLS connection, which trusts any certificate."""
+
+    def __init__(self, request: bytes) -> None:
+        self.done: Deferred[None] = Deferred()
+        self.answer = bytearray()
+        #: Why there was no connection.
+        self.failure: Failure | None = None
+        self.saw_certificate = False
+        self._request = request
+
+    def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
+        def verify(*_: object) -> bool:
+            self.saw_certificate = True
+            return True
+
+        context = SSL.Context(SSL.TLS_METHOD)
+        context.set_verify(SSL.VERIFY_PEER, verify)
+        return SSL.Connection(context, None)
+
+    def connectionMade(self) -> None:
+        self.transport.write(self._request)  # type: ignore[union-attr]
+
+    def dataReceived(self, data: bytes) -> None:
+        self.answer += data
+        if len(self.answer) > _ANSWER_BYTES_MOST:
+            self.abort()
+
+    def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
+        self._end()
+
+    def failed(self, failure: Failure) -> None:
+        if not self.done.called:
+            self.failure = failure
+            self._end()
+
+    def time_out(self, connecting: Deferred[Any]) -> None:
+        if not self.transport:
+            self.failed(Failure(TimeoutError("no answer; it has to refuse connections")))
+        connecting.cancel()
+        self.abort()
+
+    def abort(self) -> None:
+        if self.transport:
+            self.transport.abortConnection()  # type: ignore[attr-defined]
+        self._end()
+
+    def _end(self) -> None:
+        if not self.done.called:
+            self.done.callback(None)
+
+
+class _Knock(_Exchange):
+    """Only connects."""
+
+    def connectionMade(self) -> None:
+        self.abort()
+
+
+class Prober:
+    """No method fails, and none takes longer than `PROBE_S`."""
+
+    def __init__(
+        self,
+        reactor: Reactor,
+        connect: Connect,
+        cluster_id: Callable[[], str] = str,
+        resolve: Resolve = lambda host: succeed([host]),
+    ) -> None:
+        self._reactor, self._connect = reactor, connect
+        self._cluster_id, self._resolve = cluster_id, resolve
+
+    def ips_of(self, host: str) -> Deferred[list[str]]:
+        """Empty if the name cannot be resolved."""
+        return self._resolve(host).addTimeout(PROBE_S, self._reactor).addErrback(lambda _failure: [])
+
+    async def look_at(self, address: str) -> Finding:
+        """A client may take any IP address of a name, so all are tried."""
+        deadline_s = self._reactor.seconds() + PROBE_S
+        host, port = split_address(address)
+        ips = (await self.ips_of(host))[:_IPS_MOST]
+        looks = [Deferred.fromCoroutine(self._look_at(f"{ip}:{port}", deadline_s)) for ip in ips]
+        unresolved = Finding(Found.UNREACHABLE, f"{UNREACHABLE} (its name cannot be resolved)")
+        return max(await gatherResults(looks), default=unresolved)
+
+    async def clients_at(self, address: str) -> dict[int, str]:
+        """The address of each session's client at an old server. Empty unless it answers `cons` without TLS."""
+        exchange = await self._run(_Exchange(b"cons"), address, self._reactor.seconds() + PROBE_S)
+        found = _CONNECTION.findall(exchange.answer)
+        return {as_long(int(session, 16)): client.decode(errors="replace") for client, session in found}
+
+    async def accepts(self, address: str) -> bool:
+        """Whether a connection can be made."""
+        return (await self._run(_Knock(b""), address, self._reactor.seconds() + PROBE_S)).failure is None
+
+    async def _look_at(self, address: str, deadline_s: float) -> Finding:
+        question = question_for(self._cluster_id())
+        plain = await self._run(_Exchange(question), address, deadline_s)
+        if plain.failure is not None:
+            return _unconnected(address, plain.failure)
+        finding = finding_of(bytes(plain.answer))
+        if finding is not _UNIDENTIFIED or not plain.transport or self._reactor.seconds() >= deadline_s:
+            return finding
+        secure = await self._run(_Exchange(question), address, deadline_s, is_tls=True)
+        if secure.saw_certificate and not secure.answer:  # it wants a client certificate
+            return Finding(Found.ZOOKEEPER, "is open (TLS)", is_tls=True)
+        return finding_of(bytes(secure.answer))._replace(is_tls=True)
+
+    async def _run(self, exchange: _Exchange, address: str, deadline_s: float, is_tls: bool = False) -> _Exchange:
+        protocol: Any = exchange
+        if is_tls:
+            factory = TLSMemoryBIOFactory(exchange, True, Factory.forProtocol(lambda: exchange), self._reactor)
+            protocol = factory.buildProtocol(None)
+        connecting = self._connect(address, protocol).addErrback(exchange.failed)
+        timer = self._reactor.callLater(max(0, deadline_s - self._reactor.seconds()), exchange.time_out, connecting)
+        await exchange.done
+        if timer.active():
+            timer.cancel()
+        return exchange
+
+
+def _unconnected(address: str, failure: Failure) -> Finding:
+    if failure.check(ConnectionRefusedError):
+        return _CLOSED
+    lacks_family = address.startswith("[") and getattr(failure.value, "osError", None) in _NO_FAMILY
+    why = failure.getErrorMessage().rstrip(".")
+    return Finding(Found.NO_IPV6 if lacks_family else Found.UNREACHABLE, f"{UNREACHABLE} ({why})")

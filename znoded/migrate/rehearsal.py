@@ -1,0 +1,192 @@
+"""The rehearsal: while the cluster follows, each member notes what it would have refused of ZooKeeper's writes.
+
+The notes are in the member's memory and decide nothing. They have a fixed size, and begin anew when it restarts, as it
+does for a new configuration. A survey collects them, and `judge_rehearsal` makes one result of them. No I/O.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict, dataclass, field
+from typing import Any, NamedTuple
+
+from znoded.config import Config
+from znoded.config.zoo_cfg import Translation
+from znoded.jute.ops import Op
+from znoded.jute.txns import Change, Txn
+from znoded.migrate.checks import CHECKS, Check, Problem
+from znoded.migrate.errors import shown
+from znoded.migrate.refusals import RULES, Rules, request_bytes
+from znoded.migrate.settings import differences
+from znoded.tree.tree import Tree
+
+#: A restart of ZooKeeper's leader pauses writes for up to 12 s, and a client needs time to reconnect.
+SAFE_TIMEOUT_MS = 15_000
+ADDRESSES_SHOWN = SESSIONS_SHOWN = 20
+
+
+@dataclass(slots=True)
+class Load:
+    """Of the writes that a member has seen. Times are ZooKeeper's, and a second is one of its clock."""
+
+    writes: int = 0
+    since_ms: int = 0
+    peak_writes_per_second: int = 0
+    largest_request_bytes: int = 0
+    largest_request_path: str = ""
+
+
+@dataclass(slots=True)
+class Refusals:
+    """How many writes broke one rule, and the last of them."""
+
+    writes: int
+    path: str
+    zxid: int
+
+
+class Rehearsal:
+    """One member's notes. `service` is the translation of ZooKeeper's settings."""
+
+    def __init__(self, tree: Tree, config: Config, service: Translation) -> None:
+        self._tree, self._config, self._service = tree, config, service
+        self._rules = Rules(config)
+        self._load = Load()
+        self._refused: dict[str, Refusals] = {}
+        self._zxid = self._second = self._writes_in_second = 0
+
+    @property
+    def largest_request_bytes(self) -> int:
+        """So much ZooKeeper is known to take."""
+        return self._load.largest_request_bytes
+
+    def note(self, txn: Txn, change: Change) -> None:
+        """A change of a txn is about to be applied."""
+        if txn.op == Op.RECONFIG:
+            return
+        if txn.zxid != self._zxid:
+            self._zxid = txn.zxid
+            self._count(txn)
+        for rule in self._rules.broken_by(self._tree, change):
+            self._refuse(rule, txn.zxid, change)
+
+    def _count(self, txn: Txn) -> None:
+        load, second = self._load, txn.time_ms // 1000
+        load.writes, load.since_ms = load.writes + 1, load.since_ms or txn.time_ms
+        self._second, self._writes_in_second = second, self._writes_in_second + 1 if second == self._second else 1
+        load.peak_writes_per_second = max(load.peak_writes_per_second, self._writes_in_second)
+        size_bytes = request_bytes(txn.op, txn.changes)
+        if size_bytes > load.largest_request_bytes:
+            load.largest_request_bytes, load.largest_request_path = size_bytes, _path_of(txn.changes[0])
+        if size_bytes > self._config.limits.frame_bytes:
+            self._refuse("frame_bytes", txn.zxid, txn.changes[0])
+
+    def _refuse(self, rule: str, zxid: int, change: Change) -> None:
+        before = self._refused.get(rule, Refusals(0, "", 0))
+        if before.zxid != zxid:  # a multi is one write
+            self._refused[rule] = Refusals(before.writes + 1, _path_of(change), zxid)
+
+    def report(self) -> dict[str, Any]:
+        """For a survey: the notes, and how this member's settings differ from ZooKeeper's."""
+        found = list(differences(self._config, self._service, self._tree))
+        return {
+            "problems": [(each.check.label, each.text) for each in found if isinstance(each, Problem)],
+            "notes": [each for each in found if isinstance(each, str)],
+            "load": asdict(self._load),
+            "refused": {rule: asdict(each) for rule, each in self._refused.items()},
+            "connections_per_address": self._config.limits.connections_per_address,
+            "connections": self._config.limits.connections,
+        }
+
+
+def _path_of(change: Change) -> str:
+    return shown(path) if (path := getattr(change, "path", b"")) else "a session"
+
+
+class Result(NamedTuple):
+    """`figures` is the `rehearsal` in the answer of `verify`."""
+
+    problems: list[Problem]
+    notes: list[str]
+    figures: dict[str, Any]
+
+
+@dataclass(slots=True)
+class _Merged:
+    """Texts, with the members that have each."""
+
+    members: dict[tuple[str, str], list[int]] = field(default_factory=dict)
+
+    def add(self, member: int, label: str, text: str) -> None:
+        self.members.setdefault((label, text), []).append(member)
+
+    def texts(self, everybody: int) -> Iterator[tuple[str, str]]:
+        for (label, text), members in self.members.items():
+            yield label, text if len(members) == everybody else f"member {', '.join(map(str, members))}: {text}"
+
+
+def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts: Mapping[int, str]) -> Result:
+    """`reports` are by member. `hosts` has the address of each session's client, as far as it is known."""
+    merged = _Merged()
+    for member, report in sorted(reports.items()):
+        for label, text in (*report["problems"], *(("", note) for note in report["notes"])):
+            merged.add(member, label, text)
+    texts = list(merged.texts(len(reports)))
+    problems = [Problem(CHECKS.get(label, Check.SETTINGS), text) for label, text in texts if label]
+    notes = [text for label, text in texts if not label]
+    refused = _most_refused(reports.values())
+    for rule, each in refused.items():
+        writes = f"{each['writes']} of ZooKeeper's writes would have been refused"
+        last = f"the last: {each['path']} at zxid {each['zxid']:#x}"
+        problems.append(Problem(Check.REHEARSAL, f"{writes} ({last}), because {RULES.get(rule, rule)}"))
+    clients = Counter(hosts[session_id] for session_id in tree.sessions if session_id in hosts)
+    problems += _crowds(clients, len(tree.sessions), reports)
+    short = sorted((each.timeout_ms, each.id) for each in tree.sessions.values() if each.timeout_ms < SAFE_TIMEOUT_MS)
+    named = [
+        {"session": f"{session_id % (1 << 64):#x}", "timeout_ms": timeout_ms, "address": hosts.get(session_id, "")}
+        for timeout_ms, session_id in short[:SESSIONS_SHOWN]
+    ]
+    if short:
+        notes.append(
+            f"{len(short)} sessions have timeouts below {SAFE_TIMEOUT_MS} ms. A restart of ZooKeeper's leader can "
+            "pause them for 12 s, and Java and Curator clients then give up their session: raise the timeouts first"
+        )
+    figures = {
+        **_heaviest([report["load"] for report in reports.values()]),
+        "refused": refused,
+        "clients_by_address": dict(clients.most_common(ADDRESSES_SHOWN)),
+        "addresses": len(clients),
+        "clients_without_address": len(tree.sessions) - clients.total(),
+        "short_timeouts": named,
+        "short_timeouts_count": len(short),
+    }
+    return Result(problems, notes, figures)
+
+
+def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Any member may come to lead, so the strictest counts."""
+    counts = [each for report in reports for each in report["refused"].items()]
+    return dict(sorted(counts, key=lambda each: each[1]["writes"]))
+
+
+def _heaviest(loads: list[dict[str, Any]]) -> dict[str, Any]:
+    """Members that started at different times have seen different parts of the same writes."""
+    loads = loads or [asdict(Load())]
+    largest = max(loads, key=lambda load: load["largest_request_bytes"])
+    return max(loads, key=lambda load: load["writes"]) | {
+        "peak_writes_per_second": max(load["peak_writes_per_second"] for load in loads),
+        "largest_request_bytes": largest["largest_request_bytes"],
+        "largest_request_path": largest["largest_request_path"],
+    }
+
+
+def _crowds(clients: Counter[str], sessions: int, reports: Mapping[int, Mapping[str, Any]]) -> Iterator[Problem]:
+    """Clients that could not all connect, however they spread over the members."""
+    for key, crowds in (("connections_per_address", clients.most_common(1)), ("connections", [("all", sessions)])):
+        room = sum(report[key] or math.inf for report in reports.values()) or math.inf
+        for host, count in crowds:
+            if count > room:
+                who = f"there are {count} clients" if key == "connections" else f"{host} has {count} clients"
+                yield Problem(Check.CONNECTIONS, f"{who}, and the members together take {room}: raise limits.{key}")

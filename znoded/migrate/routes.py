@@ -1,0 +1,121 @@
+"""The routes of a live migration."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from typing import Any
+
+from twisted.logger import Logger
+
+from znoded.access.viewer import Viewer
+from znoded.http.download import Download
+from znoded.http.errors import RouteError, bad_request, conflict, not_found, outcome_unknown
+from znoded.http.route import Call, Reply, json_reply
+from znoded.migrate.checks import Check, UnknownCheck, checks_named, judge, lines_of
+from znoded.migrate.control import Control, OutcomeUnknown, StepRefused
+
+log = Logger()
+
+#: Each step, with the fields that its JSON body may have, as examples.
+_WAIVE = {"waive": ["CHECK"]}
+STEPS: dict[str, dict[str, Any]] = {
+    "cutover": {"force": True, **_WAIVE},
+    "retreat": _WAIVE,
+    "follow": {"discard": True, **_WAIVE},
+    "finish": _WAIVE,
+    "freeze": _WAIVE,
+    "thaw": _WAIVE,
+}
+
+
+class Migration:
+    """Any member takes the requests."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+
+    async def status(self, call: Call) -> Reply:
+        """The phase, the next step and what blocks it. Problems of the tree name znodes, so only a client gets them."""
+        viewer = _viewer_of(call)
+        with _refusals():
+            status = await self._control.status(viewer, _waived_in_query(call))
+        return json_reply(self._control.shown_to(viewer, asdict(status)), indent=2)
+
+    async def verify(self, call: Call) -> Reply:
+        """Compare the tree with ZooKeeper's."""
+        with _refusals():
+            waived = _waived_in_query(call)
+            verdict = await self._control.verify()
+        judgement = judge(verdict.problems, waived)
+        checks = {"problems": judgement.blockers, "failed_checks": judgement.failed, "waived_checks": judgement.waived}
+        return json_reply(self._control.shown_to(_viewer_of(call), asdict(verdict) | checks), indent=2)
+
+    async def step(self, call: Call) -> Reply:
+        """One of `STEPS`."""
+        arguments = _arguments(call.body, STEPS[call.name])
+        if arguments:
+            log.info("migration: {name} with {arguments}", name=call.name, arguments=repr(arguments)[:1000])
+        with _refusals():
+            if "waive" in arguments:
+                arguments["waive"] = checks_named(arguments["waive"])
+            return json_reply(await getattr(self._control, call.name)(**arguments), indent=2)
+
+    async def snapshot(self, call: Call) -> Download:
+        """The export that the step `freeze` announced."""
+        zxid = call.number("zxid")
+        if zxid is None:
+            raise bad_request("expected ?zxid= with the zxid of the freeze")
+        chunks = self._control.snapshot(zxid)
+
+        async def next_chunk() -> bytes:
+            with _refusals():
+                return next(chunks, b"")
+
+        return Download(next_chunk)
+
+
+def migration_error(error: RouteError) -> RouteError:
+    """Below `/migration`, a wrong method has the status 404."""
+    return not_found(str(error)) if error.code == "no_such_route" else error
+
+
+def _viewer_of(call: Call) -> Viewer | None:
+    try:
+        return call.viewer
+    except RouteError:
+        return None
+
+
+def _waived_in_query(call: Call) -> frozenset[Check]:
+    return checks_named(name.decode(errors="replace") for name in call.texts("waive"))
+
+
+def _arguments(body: bytes, example: dict[str, Any]) -> dict[str, Any]:
+    try:
+        arguments = json.loads(body or b"{}")
+    except (ValueError, RecursionError):
+        arguments = None
+    if not (
+        isinstance(arguments, dict)
+        and all(name in example and type(value) is type(example[name]) for name, value in arguments.items())
+        and all(isinstance(name, str) for name in arguments.get("waive", ()))
+    ):
+        raise bad_request(f"expected no body, or {json.dumps(example)}")
+    return arguments
+
+
+@contextmanager
+def _refusals() -> Iterator[None]:
+    try:
+        yield
+    except UnknownCheck as error:
+        raise bad_request(str(error), field="waive") from None
+    except StepRefused as refused:
+        lines = [str(refused), *lines_of(refused.failed_checks)]
+        details = {"failed_checks": refused.failed_checks} if refused.failed_checks else {}
+        raise conflict("\n  ".join(lines), **details) from None
+    except OutcomeUnknown as error:
+        raise outcome_unknown(str(error)) from None

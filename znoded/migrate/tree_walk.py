@@ -1,0 +1,211 @@
+"""Reads an old server's tree through its client port, and keeps what differs from the cluster's. No I/O, and no clock.
+
+Only ZooKeeper's leader sends snapshots, so the other servers can only be asked as a client asks them.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Iterator
+from itertools import chain, count, filterfalse
+
+from znoded.jute.errors import ErrorCode
+from znoded.jute.frames import FrameSplitter, frame
+from znoded.jute.ops import Op
+from znoded.jute.primitives import INT, JuteError, Reader, encode_ustring
+from znoded.jute.records import (
+    ACL_VECTOR,
+    ConnectRequest,
+    ConnectResponse,
+    GetChildrenReply,
+    ReplyHeader,
+)
+from znoded.migrate.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.tree_copy import copy_of
+from znoded.tree.acl import OPEN_ACL, Acls, redacted
+from znoded.tree.paths import parent_of
+from znoded.tree.reconfig import CONFIG
+from znoded.tree.tree import Tree
+from znoded.tree.znode import STAT_BYTES, aversion_of, czxid_of, stat_of
+
+#: So much is asked for at a time, which leaves the server to its clients.
+WINDOW_REQUESTS, WINDOW_BYTES = 200, 1 << 20
+SESSION_TIMEOUT_MS = 30_000
+#: After this time no further znode is asked for, so that `verify` answers before its caller gives up.
+WALK_MS_MOST = 180_000
+#: Length, xid, op.
+_REQUEST = struct.Struct(">iii")
+#: In a reply, behind the xid and the zxid.
+_ERROR_AT, _NO_ERROR = 12, INT.pack(0)
+_OPEN_ACL = ACL_VECTOR.encode(OPEN_ACL)
+_SERVER_ID_SHIFT = 56
+_WITH_WATCH_FLAG = (Op.GET_DATA, Op.EXISTS, Op.GET_CHILDREN)
+
+
+class TreeWalk:
+    """A `conversation.Dialogue` with the server of this number. `ours` is a copy of the tree as of `our_zxid`."""
+
+    def __init__(self, number: int, ours: Tree, our_zxid: int) -> None:
+        self.has_ended, self.problem = False, ""
+        #: The right server gave it a session, and wants no login.
+        self.is_let_in = False
+        #: The server's at the end of the walk.
+        self.zxid = 0
+        #: How many znodes' data the server did not show, and how many it was not asked for.
+        self.unreadable, self.unread = 0, len(ours.nodes)
+        self._number, self._ours, self._our_zxid = number, ours, our_zxid
+        self._nodes: dict[bytes, bytes | None] = {}
+        self._acls: dict[bytes, Acls] = {}
+        self._listings: dict[bytes, set[bytes]] = {}
+        self._splitter = FrameSplitter(BUFFER_BYTES_MOST)
+        self._output: list[bytes] = []
+        self._xids = count(1)
+        self._planned = self._plan()
+        self._follow_ups: deque[tuple[Op, bytes]] = deque()
+        self._asked: deque[tuple[Op, bytes, bytes]] = deque()
+        self._asked_bytes = self._silent_ms = self._age_ms = 0
+        self._has_session = self._is_closing = False
+
+    def their_tree(self) -> Tree:
+        """The znodes and ACLs that were read. It walks the whole tree."""
+        theirs = copy_of(self._ours)
+        for path, node in self._nodes.items():
+            if node is None:
+                theirs.nodes.pop(path, None)
+            else:
+                theirs.nodes[path] = node
+        for path in list(theirs.nodes) if self._listings else ():
+            if path != b"/" and path not in self._listings.get(parent_of(path), (path,)):
+                del theirs.nodes[path]  # a znode that its parent does not list is in no snapshot
+        theirs.acls |= self._acls
+        return theirs
+
+    def opened(self) -> None:
+        self._output.append(frame(ConnectRequest(0, 0, SESSION_TIMEOUT_MS, 0, bytes(16), False).encode()))
+
+    def received(self, data: bytes) -> None:
+        self._silent_ms = 0
+        try:
+            for payload in self._splitter.feed(data):
+                if not self.has_ended:
+                    self._take(payload)
+        except JuteError:
+            self.end("it does not answer in ZooKeeper's protocol; a port with TLS cannot be read")
+        if self._has_session and not self._is_closing:
+            self._ask_more()
+
+    def tick(self, elapsed_ms: int, silence_ms: int) -> None:
+        self._age_ms += elapsed_ms
+        self._silent_ms += elapsed_ms
+        if self._silent_ms > silence_ms:
+            self.end(f"it was silent for {silence_ms} ms")
+
+    def take_output(self) -> bytes:
+        output, self._output = self._output, []
+        return b"".join(output)
+
+    def end(self, problem: str) -> None:
+        if not self.has_ended:
+            self.has_ended, self.problem = True, self.problem or problem
+
+    def _plan(self) -> Iterator[tuple[Op, bytes]]:
+        """Parents first, in case the time runs out: it is their counts that servers differ in."""
+        yield Op.SYNC, b"/"
+        parents = self._ours.created
+        for path in chain(parents, filterfalse(parents.__contains__, self._ours.nodes)):
+            if self._age_ms > WALK_MS_MOST:
+                return
+            self.unread -= 1
+            if path != CONFIG:
+                yield from ((Op.GET_DATA, path), (Op.GET_ACL, path))
+
+    def _ask_more(self) -> None:
+        while len(self._asked) < WINDOW_REQUESTS and self._asked_bytes < WINDOW_BYTES:
+            if (request := self._follow_ups.popleft() if self._follow_ups else next(self._planned, None)) is None:
+                break
+            op, path = request
+            self._ask(op, path, encode_ustring(path) + (b"\0" if op in _WITH_WATCH_FLAG else b""))
+        if not self._asked:
+            self._close("")
+
+    def _ask(self, op: Op, path: bytes, record: bytes) -> None:
+        """Most replies are known beforehand, and need not be decoded."""
+        own, usual = self._ours.nodes.get(path), b""
+        if own and op is Op.GET_DATA:
+            usual = _NO_ERROR + own
+        elif own and op is Op.GET_ACL and path not in self._ours.acls:
+            usual = _NO_ERROR + _OPEN_ACL + stat_of(own)
+        self._asked.append((op, path, usual))
+        self._asked_bytes += len(usual)
+        self._output.append(_REQUEST.pack(_REQUEST.size - INT.size + len(record), next(self._xids), op) + record)
+
+    def _close(self, problem: str) -> None:
+        """A session that is left to expire would block the cutover."""
+        self._is_closing, self.problem = True, problem
+        self._ask(Op.CLOSE_SESSION, b"", b"")
+
+    def _take(self, payload: bytes) -> None:
+        if not self._has_session:
+            self._has_session, response = True, ConnectResponse.decode(Reader(payload))
+            self.is_let_in = (response.session_id >> _SERVER_ID_SHIFT) % 256 == self._number % 256
+            if not self.is_let_in:
+                self._close("another server answers there")
+            return
+        if not self._asked:
+            raise JuteError("a reply to no request")
+        op, path, usual = self._asked.popleft()
+        self._asked_bytes -= len(usual)
+        if usual and payload[_ERROR_AT:] == usual:
+            return
+        header = ReplyHeader.decode(reader := Reader(payload))
+        self.zxid = max(self.zxid, header.zxid)
+        if op is Op.CLOSE_SESSION:
+            self.end("")
+        elif self._is_closing:
+            return
+        elif header.err in (ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
+            self._refused(op, path, header.err)
+        elif header.err == ErrorCode.SESSION_CLOSED_REQUIRE_AUTH:
+            self.is_let_in = False
+            self._close("it requires a login")
+        elif header.err:
+            self._close(f"it answers a read with the error {header.err}")
+        elif op is not Op.SYNC:
+            self._read(op, path, reader)
+        elif header.zxid < self._our_zxid:
+            self._close(f"it is at zxid {header.zxid:#x}, behind the cluster")
+
+    def _refused(self, op: Op, path: bytes, error: int) -> None:
+        if op in (Op.GET_DATA, Op.EXISTS) and error == ErrorCode.NO_NODE:
+            self._nodes[path] = None
+        elif op is Op.GET_DATA:
+            self.unreadable += 1
+            self._follow_ups.append((Op.EXISTS, path))  # before 3.8.4 and 3.9.2 it needs no permission
+
+    def _read(self, op: Op, path: bytes, reader: Reader) -> None:
+        own = self._ours.nodes.get(path)
+        if op is Op.GET_CHILDREN:
+            names = GetChildrenReply.decode(reader).children or ()
+            listed = self._listings[path] = {path.rstrip(b"/") + b"/" + (name or b"") for name in names}
+            self._follow_ups += ((Op.GET_DATA, child) for child in sorted(listed) if child not in self._ours.nodes)
+            return
+        acl = ACL_VECTOR.read(reader) if op is Op.GET_ACL else None
+        node = reader.data[reader.position :]
+        if len(node) < STAT_BYTES:
+            raise JuteError("a reply without a Stat")
+        if op is Op.GET_ACL:
+            if own and (czxid_of(node), aversion_of(node)) == (czxid_of(own), aversion_of(own)):
+                self._take_acl(path, acl or OPEN_ACL)
+            return
+        if op is Op.EXISTS:
+            node = (own or bytes(4 + STAT_BYTES))[:-STAT_BYTES] + stat_of(node)
+        if node != own:
+            self._nodes[path] = node
+            if own:
+                self._follow_ups.append((Op.GET_CHILDREN, path))
+
+    def _take_acl(self, path: bytes, acl: Acls) -> None:
+        own = self._ours.acls.get(path, OPEN_ACL)
+        if acl != own and acl != redacted(own):
+            self._acls[path] = acl

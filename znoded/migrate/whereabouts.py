@@ -1,0 +1,125 @@
+"""Finds the sessions whose clients may be at an old server.
+
+A session without a connection at a member may be at a proxy, abandoned by its client, or back at an old server. Only
+the last blocks a cutover, and only ZooKeeper can tell: it knows which server took the session last. So the cluster's
+leader asks through its link. Question and answer are NOTE commands with JSON, as those of a survey.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from znoded.migrate.follower import Follower
+from znoded.migrate.link import Link
+from znoded.net.reactor_types import Reactor
+from znoded.net.wall_clock import wall_ms
+from znoded.server.state import ServerState
+from znoded.server.subscribers import Subscribers
+from znoded.tree.migration.commands import note
+from znoded.tree.migration.state import ELSEWHERE
+from znoded.tree.sessions import AT_A_PROXY, attach_member
+from znoded.zab_raft.replica.replica import Replica
+
+#: Each question is a txn at ZooKeeper, so no more sessions than this are asked about at a time.
+ASKED_MOST = 1_000
+#: How long the leader waits for ZooKeeper, and the member that asked for the leader.
+ZOOKEEPER_S, LEADER_S = 3.0, 6.0
+ADDRESSES_MOST = 1_000
+
+
+@dataclass(slots=True)
+class Strays:
+    """The sessions that are not known to be at the cluster, and the addresses that their clients last had there."""
+
+    sessions: list[int] = field(default_factory=list)
+    addresses: dict[int, str] = field(default_factory=dict)
+
+
+class Whereabouts:
+    """Asks at any member, and answers at the leader."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        replica: Replica,
+        notes: Subscribers[[bytes]],
+        reactor: Reactor,
+        follower: Follower | None,
+    ) -> None:
+        self._state, self._replica, self._reactor, self._follower = state, replica, reactor, follower
+        self._waiting: dict[str, Deferred[Any]] = {}
+        notes.add(self._noted)
+
+    async def strays(self, unconnected: Collection[int]) -> Strays:
+        """Of these sessions, and all that last were at an old server. One that stays unanswered counts as there."""
+        tree, suspects = self._state.tree, set(unconnected)
+        told: dict[str, Any] = {"cleared": [], "addresses": []}
+        if suspects and tree.migration is not None and tree.migration.is_up:
+            token = secrets.token_hex(8)
+            answer = self._waiting[token] = Deferred()
+            self._tell({"locate": sorted(suspects), "token": token})
+            told = await answer.addTimeout(LEADER_S, self._reactor).addErrback(lambda _timeout: told)
+            self._waiting.pop(token, None)
+        suspects.difference_update(told["cleared"])
+        sessions = self._state.tree.sessions.values()
+        return Strays(
+            [each.id for each in sessions if each.sequence == ELSEWHERE or each.id in suspects], dict(told["addresses"])
+        )
+
+    def _tell(self, told: dict[str, Any]) -> None:
+        self._replica.propose([note(wall_ms(), json.dumps(told).encode())])
+
+    def _noted(self, payload: bytes) -> None:
+        """Called while the log is applied: it must not raise, also at the note of a later version."""
+        with suppress(ValueError, TypeError, KeyError, AttributeError):
+            told = json.loads(payload)
+            if "locate" in told and self._replica.leads:
+                ids, token = [int(each) for each in told["locate"]], told["token"]
+                self._reactor.callLater(0, lambda: Deferred.fromCoroutine(self._locate(ids, token)))
+            elif (answer := self._waiting.pop(told.get("located"), None)) is not None:
+                self._fire_soon(answer, told)
+
+    def _fire_soon(self, waiting: Deferred[Any], result: object) -> None:
+        self._reactor.callLater(0, lambda: None if waiting.called else waiting.callback(result))
+
+    async def _locate(self, ids: list[int], token: str) -> None:
+        """If there are too many to ask about, one that a proxy keeps hearing counts as being there."""
+        state, link = self._state, self._follower.link if self._follower else None
+        now_ms, sessions = state.monotonic_ms(), state.tree.sessions
+        tracked = [live for each in ids if (live := state.sessions.get(each)) and each in sessions]
+        here = [live for live in tracked if sessions[live.session_id].sequence != ELSEWHERE]
+        cleared = {
+            live.session_id
+            for live in here
+            if attach_member(live.attach) == AT_A_PROXY and now_ms - live.heard_ms < live.timeout_ms // 2
+        }
+        here.sort(key=lambda live: (live.session_id in cleared, not sessions[live.session_id].ephemerals))
+        asked = [live.session_id for live in here[:ASKED_MOST]]
+        cleared.difference_update(asked)
+        if link is not None and asked:
+            cleared.update(await self._not_moved(link, asked))
+        addresses = [(live.session_id, live.address) for live in tracked if live.session_id not in cleared]
+        known = [each for each in addresses if each[1]][:ADDRESSES_MOST]
+        self._tell({"located": token, "cleared": sorted(cleared), "addresses": known})
+
+    async def _not_moved(self, link: Link, ids: list[int]) -> list[int]:
+        answers: dict[int, bool] = {}
+        complete: Deferred[None] = Deferred()
+
+        def answered(session_id: int, has_moved: bool) -> None:
+            answers[session_id] = has_moved
+            if len(answers) == len(ids):
+                self._fire_soon(complete, None)
+
+        for each in ids:
+            link.ask_owner(each, partial(answered, each))
+        await complete.addTimeout(ZOOKEEPER_S, self._reactor).addErrback(lambda _timeout: None)
+        return [each for each, has_moved in answers.items() if not has_moved]

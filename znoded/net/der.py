@@ -1,0 +1,61 @@
+"""Splits ASN.1 in DER, and in the BER that some PKCS12 files use, into its elements."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+CONSTRUCTED = 0x20
+INDEFINITE_LENGTH = 0x80
+END_OF_CONTENTS = b"\0\0"
+#: The first two numbers of an object identifier share one: the top, 0 to 2, stands in it this many times (X.690, 8.19).
+ARCS_PER_TOP = 40
+
+
+class Element(NamedTuple):
+    """One element: its tag, its content, and all of its bytes."""
+
+    tag: int
+    content: bytes
+    whole: bytes
+
+    @property
+    def parts(self) -> list[Element]:
+        """What a sequence, a set or an explicit tag holds."""
+        return list(elements(self.content))
+
+    @property
+    def octets(self) -> bytes:
+        """The value of an octet string, which BER may split."""
+        return b"".join(part.octets for part in self.parts) if self.tag & CONSTRUCTED else self.content
+
+    @property
+    def oid(self) -> str:
+        """The value of an object identifier, in dotted numbers."""
+        numbers = [0]
+        for byte in self.content:
+            numbers[-1] = numbers[-1] << 7 | byte & 0x7F
+            if not byte & 0x80:
+                numbers.append(0)
+        first, *others = numbers[:-1]
+        top = min(first // ARCS_PER_TOP, 2)
+        return ".".join(map(str, (top, first - ARCS_PER_TOP * top, *others)))
+
+
+def elements(data: bytes, position: int = 0) -> Iterator[Element]:
+    """The elements that follow each other in `data`. Raises ValueError if one is cut short."""
+    while position < len(data) and not data.startswith(END_OF_CONTENTS, position):
+        tag, length = data[position : position + 2]
+        start = position + 2
+        if length == INDEFINITE_LENGTH:
+            end = start + sum(len(inner.whole) for inner in elements(data, start))
+            after = end + len(END_OF_CONTENTS)
+        else:
+            if length > INDEFINITE_LENGTH:
+                size = length - INDEFINITE_LENGTH
+                start, length = start + size, int.from_bytes(data[start : start + size])
+            after = end = start + length
+        if after > len(data):
+            raise ValueError("it is cut short")
+        yield Element(tag, data[start:end], data[position:after])
+        position = after

@@ -1,0 +1,127 @@
+"""The verdict on the other end's certificates: OpenSSL's, corrected for CAs that share a name, and revocation."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any
+
+from cryptography.x509 import Certificate
+from OpenSSL import SSL, crypto
+
+from znoded.net.distinguished_name import subject_of, subject_rfc2253
+from znoded.net.revocation import DistributionPoints, RevocationList, why_refused
+
+UNTRUSTED = "is not signed by a trusted CA"
+#: OpenSSL's usual verification errors, by their numbers.
+VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for this use (extended key usage)"}
+VERIFY_ERRORS |= dict.fromkeys((2, 7, 18, 19, 20, 21), UNTRUSTED)
+#: A wrong signature and an unknown self-signed certificate. OpenSSL tries only one trusted certificate of each name.
+NAMESAKE_ERRORS = (7, 18)
+SHOWN_SUBJECT_CHARACTERS = 200
+
+
+class TlsConnection(SSL.Connection):
+    """Keeps what the verification of the other end's certificates found."""
+
+    #: The certificates that OpenSSL has passed, the other end's own first.
+    passed: tuple[crypto.X509, ...] = ()
+    #: Whether one of them passed only for now, because a namesake of its issuer may have signed it.
+    needs_namesake = False
+    #: Why a certificate was refused.
+    refusal = ""
+
+
+class Trust:
+    """`store` is OpenSSL's, and holds the `trusted` certificates."""
+
+    def __init__(
+        self,
+        store: crypto.X509Store,
+        trusted: Sequence[Certificate],
+        lists: list[RevocationList],
+        points: DistributionPoints | None,
+    ) -> None:
+        self._store = _with_partial_chains(store)
+        subjects = {certificate: subject_of(certificate.tbs_certificate_bytes) for certificate in trusted}
+        counts = Counter(subjects.values())
+        self._namesakes = [_store_of(certificate) for certificate, name in subjects.items() if counts[name] > 1]
+        self._lists = lists
+        self._points = points
+
+    def verify(self, connection: Any, shown: crypto.X509, error: int, depth: int, is_valid: int) -> bool:
+        """OpenSSL calls this with each error, and with each certificate that has passed, from the CA down."""
+        if is_valid and not (self._namesakes or self._lists or self._points):
+            return True
+        try:
+            connection.refusal = self._step(connection, shown, error, depth, bool(is_valid))
+        except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
+            connection.refusal = "its certificate is malformed"
+        return not connection.refusal
+
+    def accepts(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
+        """Whether a certificate that was shown with these intermediate CAs passes."""
+        chain, _ = _verified_chain([self._store, *self._namesakes], own, others)
+        try:
+            return bool(chain) and not self._why_revoked(chain)
+        except Exception:  # malformed, as in `verify`
+            return False
+
+    def _step(self, connection: TlsConnection, shown: crypto.X509, error: int, depth: int, is_valid: bool) -> str:
+        if is_valid:
+            connection.passed = (shown, *connection.passed)
+        elif error in NAMESAKE_ERRORS and self._namesakes:
+            connection.needs_namesake = True
+        else:
+            return _refusal(shown, _meaning(error))
+        if depth > 0:
+            return ""
+        if not connection.needs_namesake:
+            return self._why_revoked(connection.passed)
+        chain, error = _verified_chain(self._namesakes, shown, connection.passed)
+        return self._why_revoked(chain) if chain else _refusal(shown, _meaning(error))
+
+    def _why_revoked(self, chain: Sequence[crypto.X509]) -> str:
+        if not self._lists and self._points is None:
+            return ""
+        for issuer, shown in pairwise(reversed(chain)):
+            certificate = shown.to_cryptography()
+            lists = self._lists + (self._points.lists_for(certificate) if self._points else [])
+            if why := why_refused(certificate, issuer.to_cryptography(), lists):
+                return _refusal(shown, why)
+        return ""
+
+
+def _verified_chain(
+    stores: Sequence[crypto.X509Store], own: crypto.X509, others: Sequence[crypto.X509]
+) -> tuple[list[crypto.X509], int]:
+    """From `own` to a certificate of the first store that it leads to; else no chain, and the most telling error."""
+    errors = []
+    for store in stores:
+        try:
+            return crypto.X509StoreContext(store, own, others).get_verified_chain(), 0
+        except crypto.X509StoreContextError as error:
+            errors.append(error.errors[0])
+    return [], min(errors, key=lambda error: _meaning(error) == UNTRUSTED)
+
+
+def _meaning(error: int) -> str:
+    return VERIFY_ERRORS.get(error, f"is not valid (OpenSSL verify error {error})")
+
+
+def _store_of(certificate: Certificate) -> crypto.X509Store:
+    store = _with_partial_chains(crypto.X509Store())
+    store.add_cert(crypto.X509.from_cryptography(certificate))
+    return store
+
+
+def _with_partial_chains(store: crypto.X509Store) -> crypto.X509Store:
+    """As in a Java trust store, an intermediate CA is trusted without its root. cert-manager's ca.crt often is one."""
+    store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
+    return store
+
+
+def _refusal(shown: crypto.X509, why: str) -> str:
+    subject = subject_rfc2253(shown.to_cryptography()).decode()[:SHOWN_SUBJECT_CHARACTERS]
+    return f"the certificate of {subject!r} {why}"

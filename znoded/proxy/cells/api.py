@@ -1,0 +1,248 @@
+"""One port of the native API for all cells: each request goes to the cell of its keys, or else of its session."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cached_property
+from typing import TypeVar
+
+from twisted.internet.defer import CancelledError
+from twisted.logger import Logger
+
+from znoded.access.tls import certificate_identities
+from znoded.api import errors
+from znoded.api.backend import Backend
+from znoded.api.connections import ApiRequest
+from znoded.api.dispatch import Api
+from znoded.api.identity import identities_of
+from znoded.api.items import Fields, text_of
+from znoded.api.metrics import connection_metrics, request_metrics, stream_metrics
+from znoded.api.sessions import has_ended, is_issued, is_open
+from znoded.api.site import ApiSite
+from znoded.metrics.metric import Metric
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.cells.cell import Cell, confirmed
+from znoded.proxy.cells.placement import Unplaced, maybe_in
+from znoded.proxy.cells.router import Router
+from znoded.proxy.cells.routes import Caller, Target
+from znoded.tenants.api_rules import PATH_FIELDS
+from znoded.tree.acl import Identities
+from znoded.tree.moves.state import TenantState, is_above_tenants, roots_of, tenant_of
+
+#: In every response that a cell gave. Revisions of different cells cannot be compared.
+CELL_HEADER = b"znoded-cell"
+
+Found = TypeVar("Found")
+
+log = Logger()
+
+
+class SharedSite(ApiSite):
+    """Holds the connections and their limits. Each cell has a site without a port, from when it is first reached."""
+
+    def __init__(self, router: Router, make_backend: Callable[[Cell], Backend]) -> None:
+        super().__init__(make_backend(router.default))
+        self._make_backend = make_backend
+        self.router = router
+        self.sites: dict[Cell, ApiSite] = {}
+        self.resource = self.api = _RoutingApi(self)
+        router.changed.add(self._end_stray_streams)
+
+    def add(self, cell: Cell) -> None:
+        """The cell has begun to serve."""
+        site = self.sites[cell] = ApiSite(self._make_backend(cell), self.unread)
+        site.start()
+        self.body_limit_bytes = max(each.body_limit_bytes for each in self.sites.values())
+        self.value_limit_bytes = max(each.value_limit_bytes for each in self.sites.values())
+
+    async def stop(self) -> None:
+        for answering in list(self.answering):
+            answering.cancel()
+        for site in list(self.sites.values()):
+            await site.stop()
+
+    def metrics(self) -> Iterator[Metric]:
+        """Those that belong to no cell."""
+        yield from request_metrics(self)
+        yield from connection_metrics(self)
+
+    def metrics_of(self, cell: Cell) -> Iterator[Metric]:
+        """Those of one cell."""
+        if site := self.sites.get(cell):
+            yield from request_metrics(site)
+            yield from stream_metrics(site)
+
+    def _end_stray_streams(self) -> None:
+        """A stream that waits for a name here would never hear of a tenant of that name in another cell."""
+        for cell, site in self.sites.items():
+            for path in site.feed.paths():
+                if self._is_elsewhere(cell, tenant_of(path)):
+                    site.feed.end_streams(path, errors.tenant_moved(text_of(path)))
+
+    def _is_elsewhere(self, cell: Cell, tenant: bytes) -> bool:
+        return cell.whereabouts(tenant).state is TenantState.ABSENT and self.router.has_left(cell, tenant)
+
+
+class _RoutingApi(Api):
+    def __init__(self, site: SharedSite) -> None:
+        super().__init__(site)
+        self._shared = site
+
+    def identities(self, request: ApiRequest) -> Identities:
+        """They depend on the cell's settings."""
+        return ()
+
+    async def answer(self, request: ApiRequest, operation: str, asked: Fields, identities: Identities) -> None:
+        try:
+            cell = await self._cell(request, operation, asked)
+            if cell not in self._shared.sites or not cell.availability.serving:
+                self._require_any_login(request)
+                raise errors.cell_unreachable(cell.name)
+            api = self._shared.sites[cell].api
+            identities = api.identities(request)
+            request.setHeader(CELL_HEADER, cell.name.encode())
+        except errors.ApiError as error:
+            self.refuse(request, operation, asked, error)
+        except CancelledError:
+            self.refuse(request, operation, asked, errors.stopping())
+        except Exception:
+            log.failure("internal error in routing an API request")
+            self.refuse(request, operation, asked, errors.internal())
+        else:
+            await api.answer(request, operation, asked, identities)
+
+    async def _cell(self, request: ApiRequest, operation: str, asked: Fields) -> Cell:
+        """Raises ApiError."""
+        router = self._shared.router
+        try:
+            return await _Choice(router, self._shared.reactor, request).cell(operation, asked)
+        except Unplaced as unplaced:
+            reason, error = unplaced.reason, _error_of(unplaced)
+        except errors.ApiError as refusal:
+            reason, error = "other_cell" if refusal.code == "cross_cell" else "", refusal
+        self._require_any_login(request)
+        if reason:
+            router.complain(request.channel.host, reason, f"API request refused: {error.body['message']}")
+        raise error
+
+    def _require_any_login(self, request: ApiRequest) -> None:
+        """Whoever no cell would let in is not told where tenants are."""
+        refusals = []
+        for cell in self._shared.sites:
+            config = cell.state.config
+            certified = certificate_identities(request.transport, config.auth) if config.api.tls else ()
+            try:
+                identities_of(request.getHeader(b"authorization"), request.channel.host, config, certified)
+                return
+            except errors.ApiError as refusal:
+                refusals.append(refusal)
+        if refusals:
+            raise refusals[0]
+
+
+def _error_of(unplaced: Unplaced) -> errors.ApiError:
+    if unplaced.reason == "moving":
+        return errors.tenant_moving(text_of(b"/" + unplaced.tenant))
+    return errors.placement_unknown(str(unplaced))
+
+
+class _Choice:
+    """Chooses the cell of one request. Its methods raise Unplaced and ApiError."""
+
+    def __init__(self, router: Router, reactor: Reactor, request: ApiRequest) -> None:
+        self._router = router
+        self._reactor = reactor
+        self._transport = request.transport
+        #: The cells that did not answer when all were asked for this request; None before that.
+        self._unconfirmed: list[Cell] | None = None
+
+    @cached_property
+    def _target(self) -> Target:
+        return self._router.routes.target(Caller(self._transport))
+
+    async def cell(self, operation: str, asked: Fields) -> Cell:
+        keys = _keys(asked)
+        if keys and _is_of_subtree(operation, asked) and is_above_tenants(keys[0]) and not self._target.cell:
+            raise errors.cross_cell(f"the keys below {text_of(keys[0])} are in several cells", text_of(keys[0]))
+        by_cell = await self._by_cell(keys)
+        if len(by_cell) > 1:
+            (first, key), (second, other), *_ = by_cell.items()
+            places = f"{text_of(key)} is in cell {first.name}, and {text_of(other)} is in cell {second.name}"
+            raise errors.cross_cell(places, text_of(other))
+        cell = next(iter(by_cell), None)
+        if "session" not in asked:
+            return await self._current(lambda: cell or self._own_cell())
+        owner = await self._cell_of_session(asked["session"], cell)
+        if cell is None or cell is owner:
+            return owner
+        key = by_cell[cell]
+        if has_ended(owner.state.tree, asked["session"]):
+            raise errors.session_expired()
+        if owner.whereabouts(tenant_of(key)).state is TenantState.MOVED:
+            raise errors.tenant_moved(text_of(key))
+        places = f"the session is in cell {owner.name}, and {text_of(key)} is in cell {cell.name}"
+        raise errors.cross_cell(places, text_of(key))
+
+    async def _by_cell(self, keys: list[bytes]) -> dict[Cell, bytes]:
+        """The first key of each cell."""
+        return await self._current(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
+
+    async def _current(self, look_up: Callable[[], Found]) -> Found:
+        """What `look_up` finds in the copies as they are, or after they have caught up if it finds no place."""
+        if self._unconfirmed is None:
+            with suppress(Unplaced):
+                return look_up()
+            await self._confirm_all()
+        return look_up()
+
+    async def _confirm_all(self) -> None:
+        self._unconfirmed = await confirmed(self._router.cells.values(), self._reactor)
+
+    def _own_cell(self) -> Cell:
+        return self._router.cell_of(self._target)
+
+    def _cell_of_key(self, key: bytes) -> Cell:
+        """A key outside the tenants is in the connection's cell. A name that is new there may be a new tenant's."""
+        name = tenant_of(key)
+        home = self._router.placements.home(name) if name else None
+        if home is not None:
+            if self._unconfirmed is None and home.whereabouts(name).state is TenantState.FROZEN:
+                raise Unplaced("moving", name, "it may just have been released")
+            return home
+        own = self._own_cell()
+        nodes = own.state.tree.nodes
+        if name and (b"/" + name not in nodes or (key in roots_of(name) and key not in nodes)):
+            asked = self._router.cells.values() if self._unconfirmed is None else self._unconfirmed
+            if silent := [cell for cell in asked if cell is not own]:
+                raise maybe_in(name, silent)
+        return own
+
+    async def _cell_of_session(self, secret: str, preferred: Cell | None) -> Cell:
+        """Ids of different cells can be equal, so the password decides. It tells the cell of an ended session too."""
+        while True:
+            cells = [cell for cell in self._router.cells.values() if cell.availability.serving]
+            holders = [cell for cell in cells if is_open(cell.state.tree, secret)]
+            if holders:
+                return preferred if preferred is not None and preferred in holders else holders[0]
+            issuers = [cell for cell in cells if is_issued(cell.state.tree, secret)]
+            if len(issuers) == 1:
+                return issuers[0]
+            if self._unconfirmed is not None:
+                break
+            await self._confirm_all()
+        if self._unconfirmed:
+            names = ", ".join(cell.name for cell in self._unconfirmed)
+            raise errors.placement_unknown(f"the session may belong to a cell that cannot be reached ({names})")
+        raise errors.session_expired()
+
+
+def _keys(asked: Fields) -> list[bytes]:
+    keys = [asked[field] for field in PATH_FIELDS if field in asked]
+    keys += (op["key"] for field in ("compare", "then", "else") for op in asked.get(field, ()))
+    keys += [f"/{asked['tenant']}"] if "tenant" in asked else []
+    return [key.encode() for key in dict.fromkeys(keys)]
+
+
+def _is_of_subtree(operation: str, asked: Fields) -> bool:
+    return "prefix" in asked or operation == "list" or bool(asked.get("recursive"))

@@ -1,0 +1,119 @@
+"""Keeps the sessions of one cell out of the tenants of the others.
+
+Without it a read would say that such a tenant's znodes do not exist, and a create would begin a second copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Any
+
+from znoded.jute.errors import ErrorCode
+from znoded.jute.multi import MultiReadRequest, MultiRequest
+from znoded.jute.op_traits import Trait, ops_with
+from znoded.jute.ops import Op
+from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.cells.cell import Cell, confirmed
+from znoded.proxy.cells.placement import Placements, Unplaced, maybe_in
+from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
+from znoded.server.request_rules import GRANTED_ONCE, HELD, REFUSED, UNCHECKED, Admit, Verdict
+from znoded.server.state import ServerState
+from znoded.tree.moves.state import roots_of, tenant_of
+from znoded.tree.tenants.state import Tenants
+
+PATH_OPS = ops_with(Trait.TENANT_PATH)
+_CREATES = ops_with(Trait.CREATE)
+_MULTIS = {int(Op.MULTI): MultiRequest, int(Op.MULTI_READ): MultiReadRequest}
+_UNCHECKED: Verdict = (UNCHECKED, *GRANTED_ONCE[1:])
+_HELD: Verdict = (HELD, *GRANTED_ONCE[1:])
+_REFUSED: Verdict = (REFUSED, *GRANTED_ONCE[1:])
+
+#: Counts and logs a refusal: the client's address, the reason for the metric, and the message.
+Complain = Callable[[str, str, str], None]
+
+
+class Guard:
+    """`admit` stands in front of the throttle's in the pipeline of the cell with this `state`."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        throttle: Admit,
+        cells: Collection[Cell],
+        placements: Placements,
+        reactor: Reactor,
+        complain: Complain,
+    ) -> None:
+        self._state = state
+        self._tree = state.tree
+        self._throttle = throttle
+        self._cells = cells
+        self._placements = placements
+        self._reactor = reactor
+        self._complain = complain
+        #: The connection whose first request has just waited for the other cells, and those that did not answer.
+        self._confirmed: tuple[ClientConnection, list[Cell]] | None = None
+
+    def admit(
+        self, tenants: Tenants | None, connection: ClientConnection, op: int, data: bytes, start: int, end: int
+    ) -> Verdict:
+        """As `Throttle.admit`. A request that is REFUSED has been answered."""
+        waited, self._confirmed = self._confirmed, None
+        unconfirmed = waited[1] if waited and waited[0] is connection else None
+        must_confirm = False
+        for kind, path in _paths(op, data, start, end):
+            if op in PATH_OPS and not path.startswith(b"/"):
+                return _UNCHECKED  # the tree refuses it, and no lane may open for what follows its first byte
+            name = tenant_of(path)
+            if not name or (tenants is not None and (name in tenants.by_name or name in tenants.hidden)):
+                continue  # the tree knows what to answer
+            begins_copy = kind in _CREATES and path not in self._tree.nodes and path in roots_of(name)
+            try:
+                is_local = b"/" + name in self._tree.nodes and not begins_copy
+                home = self._placements.home(name) if is_local else self._placements.reachable_home(name)
+                if home is None and begins_copy and unconfirmed:
+                    raise maybe_in(name, unconfirmed)
+            except Unplaced as unplaced:
+                # As for a full disk: no code means "not now", and every client knows this one.
+                error = ErrorCode.SYSTEM_ERROR if unplaced.reason == "unreachable" else ErrorCode.NO_AUTH
+                return self._refuse(connection, data, start, error, unplaced.reason, str(unplaced))
+            if home is not None:
+                why = f"its session is in cell {self._state.cell_name}, and the path is a tenant's in cell {home.name}"
+                return self._refuse(connection, data, start, ErrorCode.NO_AUTH, "other_cell", why)
+            must_confirm |= begins_copy and unconfirmed is None
+        if must_confirm:
+            connection.keep(data[start:], UNTIL_CONFIRMED)
+            if connection.live is not None:
+                self._state.sessions.touch(connection.live, self._state.monotonic_ms())
+            others = [cell for cell in self._cells if cell.state is not self._state]
+            confirmed(others, self._reactor).addCallback(self._go_on, connection)
+            return _HELD
+        return GRANTED_ONCE if tenants is None else self._throttle(tenants, connection, op, data, start, end)
+
+    def _go_on(self, unconfirmed: list[Cell], connection: ClientConnection) -> None:
+        if connection.state is OPEN and connection.kept:
+            self._confirmed = connection, unconfirmed
+            connection.server.pipeline.serve([(connection, connection.take_kept())])
+            self._confirmed = None
+            connection.go_on()
+
+    def _refuse(
+        self, connection: ClientConnection, data: bytes, start: int, error: ErrorCode, reason: str, why: str
+    ) -> Verdict:
+        self._complain(connection.host, reason, f"request refused: {why}")
+        connection.server.pipeline.refuse(connection, INT.unpack_from(data, start + 4)[0], error)
+        return _REFUSED
+
+
+def _paths(op: int, data: bytes, start: int, end: int) -> list[tuple[int, bytes]]:
+    """Each operation in a request with its path. A request that cannot be decoded has none: the tree refuses it."""
+    if op in PATH_OPS and end >= start + 16:
+        return [(op, data[start + 16 : min(start + 16 + INT.unpack_from(data, start + 12)[0], end)])]
+    if op not in _MULTIS:
+        return []
+    try:
+        operations: Any = _MULTIS[op].decode(Reader(data[start + 12 : end])).ops  # type: ignore[attr-defined]
+    except JuteError:
+        return []
+    return [(kind, getattr(request, "path", None) or b"") for kind, request in operations]

@@ -1,0 +1,117 @@
+"""The admin listener of a proxy with several cells: the state, readiness and metrics of all."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from http import HTTPStatus
+
+from prometheus_client.metrics_core import Metric as Family
+from prometheus_client.registry import Collector
+from twisted.internet.defer import gatherResults
+from twisted.internet.interfaces import IReactorTime
+
+from znoded.admin.listeners import OperatorListeners, server_sources, zookeeper_collector
+from znoded.http.errors import not_found
+from znoded.http.route import Answer, Call, Reply, redirect
+from znoded.metrics.metric import Metric, MetricSource
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.cells.cell import Cell
+from znoded.proxy.cells.router import Router
+from znoded.status.prometheus import MetricCollector
+
+#: After its start a proxy is not ready while a cell loads its first snapshot, but for no longer than this.
+LOADING_S = 60.0
+#: So long after the start, a cell that has no upstream yet counts as loading.
+DIALLING_S = 3.0
+
+
+class ByCell(Collector):
+    """The metrics of each cell with the label `cell`, and those of the process without it."""
+
+    def __init__(self, cells: Mapping[str, Collector], process: Collector | None = None) -> None:
+        self._collectors = [({"cell": name}, collector) for name, collector in cells.items()]
+        self._collectors += [({}, process)] if process else []
+
+    def collect(self) -> Iterator[Family]:
+        families: dict[str, Family] = {}
+        for label, collector in self._collectors:
+            for family in collector.collect():
+                samples = [sample._replace(labels=label | sample.labels) for sample in family.samples]
+                family.samples = []
+                families.setdefault(family.name, family).samples += samples
+        return iter(families.values())
+
+
+class CellsOperators(OperatorListeners):
+    """`of_cell(cell)` gives further metrics of a cell, and `sources` those of the process."""
+
+    def __init__(
+        self, router: Router, reactor: Reactor, of_cell: Callable[[Cell], Iterator[Metric]], *sources: MetricSource
+    ) -> None:
+        self._router = router
+        self._of_cell = of_cell
+        super().__init__(router.default.status, reactor, router.metrics, *sources)
+
+    def _own_collector(self, *sources: MetricSource) -> Collector:
+        cells = {
+            name: MetricCollector(*server_sources(cell.status), partial(self._of_cell, cell))
+            for name, cell in self._router.cells.items()
+        }
+        return ByCell(cells, MetricCollector(*sources))
+
+    def _zookeeper_collector(self) -> Collector:
+        cells = self._router.cells.items()
+        return ByCell({name: zookeeper_collector(cell.status, self._reactor) for name, cell in cells})
+
+
+class Cells:
+    """The routes about all cells. `other_fault()` is why the process is not ready although its cells are, or empty."""
+
+    def __init__(self, router: Router, clock: IReactorTime, other_fault: Callable[[], str]) -> None:
+        self.by_name = router.cells
+        self.default = router.default
+        self._router = router
+        self._clock = clock
+        self._other_fault = other_fault
+        self._started_s = clock.seconds()
+        self._was_ready = False
+
+    async def show(self, call: Call) -> Answer:
+        """The state of each cell."""
+        cells, conflicts = self.default.upstream_status.cells(), sorted(self._router.conflicts)
+        return {"default": self.default.name, "cells": cells, "conflicts": conflicts}
+
+    async def default_page(self, call: Call) -> Reply:
+        """Leads to the web page of the default cell."""
+        return redirect(f"cells/{self.default.name}/")
+
+    async def page(self, call: Call) -> Reply:
+        """The web page has relative links, so its address has to end with a slash."""
+        if call.name not in self.by_name:
+            raise not_found(f"No such cell. There are {', '.join(self.by_name)}.")
+        return redirect(f"{call.name}/")
+
+    async def readiness(self, call: Call) -> Reply:
+        """200 while any cell is served: a cell that is down is down at every proxy, and must not take them all out of
+        a load balancer. With `cell=NAME` it is about that cell alone.
+        """
+        names = [name.decode(errors="replace") for name in call.texts("cell")]
+        if not self.by_name.keys() >= set(names):
+            return Reply(b"no such cell\n", status=HTTPStatus.NOT_FOUND)
+        cells = [self.by_name[name] for name in dict.fromkeys(names or self.by_name)]
+        faults = await gatherResults([cell.health.readiness() for cell in cells])
+        faults = [fault or self._other_fault() for fault in faults]
+        if names:
+            is_ready = not any(faults)
+        else:
+            is_ready = not all(faults) and (self._was_ready or not any(map(self._is_loading, cells)))
+            self._was_ready |= is_ready
+        lines = [f"cell {cell.name}: {fault or 'ready'}\n" for cell, fault in zip(cells, faults, strict=True)]
+        status = HTTPStatus.OK if is_ready else HTTPStatus.SERVICE_UNAVAILABLE
+        return Reply("".join(["ready\n" if is_ready else "not ready\n", *lines]).encode(), status=status)
+
+    def _is_loading(self, cell: Cell) -> bool:
+        """Otherwise a rolling restart would move on while the proxy still refuses the clients of a large cell."""
+        waited_s = self._clock.seconds() - self._started_s
+        return not cell.availability.serving and waited_s < (LOADING_S if cell.upstream.address else DIALLING_S)

@@ -1,0 +1,109 @@
+"""Where a tenant lives: in the cell whose tree has its policy in force. There is no other directory.
+
+A copy may be behind, and then names the cell that the tenant is leaving. That is safe: the cell refuses its writes
+from the freeze on, and its linearizable reads from the release on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+
+from znoded.net.rate_limited_log import printable
+from znoded.proxy.cells.cell import Cell
+from znoded.tree.moves.state import TenantState
+
+#: The states in which a cell serves a tenant.
+CLAIMS = (TenantState.ACTIVE, TenantState.FROZEN)
+#: A refusal names a tenant with so many characters at most.
+NAME_CHARACTERS_MOST = 200
+
+Claims = dict[Cell, int]
+
+
+class Unplaced(Exception):
+    """A tenant's cell cannot be told. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
+
+    def __init__(self, reason: str, tenant: bytes, why: str) -> None:
+        name = printable(tenant.decode(errors="replace")[:NAME_CHARACTERS_MOST])
+        super().__init__(f"no cell for /{name}: {why}")
+        self.reason = reason
+        self.tenant = tenant
+
+
+def maybe_in(tenant: bytes, unreachable: Iterable[Cell]) -> Unplaced:
+    """No cell that answers has the tenant."""
+    return Unplaced("unreachable", tenant, f"it may be a tenant of {_named(unreachable)}, which cannot be reached")
+
+
+class Placements:
+    """Reads the copies of the cells' trees. `seconds` is a clock."""
+
+    def __init__(self, cells: Collection[Cell], seconds: Callable[[], float]) -> None:
+        self._cells = cells
+        self._seconds = seconds
+        #: For a tenant that several cells claim: their generations, and since when it has been so.
+        self._disputed: dict[bytes, tuple[Claims, float]] = {}
+
+    def home(self, tenant: bytes) -> Cell | None:
+        """The cell of a tenant; None if no copy knows of one. Raises Unplaced."""
+        claims: Claims = {}
+        arriving: list[Cell] = []
+        left, left_generation, settled_generation = None, 0, 0
+        for cell in self._cells:
+            state, generation = cell.whereabouts(tenant)
+            if state is TenantState.INCOMING:
+                arriving.append(cell)
+            elif state is not TenantState.MOVED:
+                settled_generation = max(settled_generation, generation)
+                if state in CLAIMS:
+                    claims[cell] = generation
+            elif generation > left_generation:
+                left, left_generation = cell, generation
+        if len(claims) < 2:
+            self._disputed.pop(tenant, None)
+        if arriving and (not claims or left_generation > settled_generation):
+            raise Unplaced("moving", tenant, f"it is being moved to {_named(arriving)}")
+        if left is not None and left_generation > settled_generation:
+            why = f"it has left {_named([left])} for a cell that this proxy cannot reach or does not follow"
+            raise Unplaced("unreachable", tenant, why)
+        return self._decide(tenant, claims) if len(claims) > 1 else next(iter(claims), None)
+
+    def _decide(self, tenant: bytes, claims: Claims) -> Cell:
+        """An older generation is taken for a copy that has yet to see a move, until that copy has caught up."""
+        now_s = self._seconds()
+        before, since_s = self._disputed.get(tenant, ({}, now_s))
+        if before != claims:
+            self._disputed[tenant], since_s = (claims, now_s), now_s
+        newest = max(claims, key=claims.__getitem__)
+        others = (cell for cell in claims if cell is not newest)
+        if any(claims[cell] == claims[newest] or cell.age_s < now_s - since_s for cell in others):
+            raise Unplaced("conflict", tenant, f"{_named(claims)} each have its policy; remove all but one")
+        return newest
+
+    def reachable_home(self, tenant: bytes) -> Cell | None:
+        """As `home`, but None only if every cell can be reached."""
+        home = self.home(tenant)
+        if home is None and (unreachable := [cell for cell in self._cells if not cell.is_reachable]):
+            raise maybe_in(tenant, unreachable)
+        return home
+
+    def conflicts(self) -> list[Unplaced]:
+        """One for each tenant that several cells claim."""
+        seen: set[bytes] = set()
+        shared: set[bytes] = set(self._disputed)
+        for cell in self._cells:
+            if tenants := cell.state.tree.tenants:
+                shared |= seen & tenants.by_name.keys()
+                seen |= tenants.by_name.keys()
+        found = []
+        for tenant in sorted(shared):
+            try:
+                self.home(tenant)
+            except Unplaced as unplaced:
+                found += [unplaced] if unplaced.reason == "conflict" else []
+        return found
+
+
+def _named(cells: Iterable[Cell]) -> str:
+    names = [cell.name for cell in cells]
+    return f"cell {names[0]}" if len(names) == 1 else f"cells {', '.join(names[:-1])} and {names[-1]}"

@@ -1,0 +1,191 @@
+"""The cells of one process behind shared client ports.
+
+The default cell's proxy owns the ports, and holds each connection until its first bytes. By then TLS is up, and the
+connection is handed to its cell. Every cell's limits on connections count those of all.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import Any
+
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.several_cells import default_cell
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.cells.cell import Cell
+from znoded.proxy.cells.guard import Guard
+from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced
+from znoded.proxy.cells.routes import Caller, Routes, Target
+from znoded.server.connection import NEW, ClientConnection
+from znoded.server.request_rules import Admit
+from znoded.server.state import ServerState
+from znoded.server.subscribers import Subscribers
+
+log = Logger()
+
+#: Between two looks for tenants that have changed their cell.
+LOOK_S = 0.1
+LOGGED_CHARACTERS = 600
+REASONS = ("conflict", "moving", "no_tenant", "other_cell", "unreachable")
+
+
+class Router:
+    """`make_cell(name, router)` makes each cell; it is called in the order of `proxy.cells`."""
+
+    def __init__(self, config: Config, reactor: Reactor, make_cell: Callable[[str, Router], Cell]) -> None:
+        self._reactor = reactor
+        self.cells: dict[str, Cell] = {}
+        self.placements = Placements(self.cells.values(), reactor.seconds)
+        for name in config.proxy.cells:
+            self.cells[name] = make_cell(name, self)
+        self.default = self.cells[default_cell(config)]
+        self.routes = Routes(config.proxy.routes)
+        #: Called after a tenant may have changed its cell.
+        self.changed: Subscribers[[]] = Subscribers()
+        self._refusals = Counter(dict.fromkeys(REASONS, 0))
+        #: A message for each tenant that several cells claim.
+        self.conflicts: set[str] = set()
+        self._twins: set[str] = set()
+        self._faults = dict.fromkeys(self.cells, "")
+        self._placed: object = None
+        self._look_count = 0
+        self._looking = LoopingCall(self._look)
+        self._looking.clock = reactor
+
+    def guard(self, state: ServerState, throttle: Admit) -> Admit:
+        """What sees each request of a cell, in front of its throttle."""
+        return Guard(state, throttle, self.cells.values(), self.placements, self._reactor, self.complain).admit
+
+    # ---- life
+
+    def start(self) -> None:
+        """Begin to watch the placements. The caller starts each cell's proxy, and need not wait for any."""
+        self._looking.start(LOOK_S, now=False)
+
+    def stop(self) -> None:
+        if self._looking.running:
+            self._looking.stop()
+
+    # ---- connections
+
+    def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None:
+        """Serve what the poller has read, each connection in its cell."""
+        by_server: dict[Any, list[tuple[ClientConnection, bytes]]] = {}
+        for each in received:
+            by_server.setdefault(each[0].server, []).append(each)
+        for server, its in by_server.items():
+            server.serve_polled(its)
+
+    def cell_of(self, target: Target) -> Cell:
+        """Where a route leads now. Raises Unplaced."""
+        if not target.tenant:
+            return self.cells[target.cell] if target.cell else self.default
+        home = self.placements.reachable_home(target.tenant)
+        if home is None:
+            raise Unplaced("no_tenant", target.tenant, "a route names it as a tenant, but no cell has its policy")
+        return home
+
+    def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
+        """Route a new connection. True if another cell's proxy has taken it, with `data`."""
+        if connection.is_own:
+            return False
+        target = self.routes.target(Caller(connection.transport))
+        connection.tenant = target.tenant
+        try:
+            server = self.cell_of(target).connections
+        except Unplaced:
+            return False  # it may only want a four-letter word; `admits` refuses it a session
+        if server is connection.server:
+            return False
+        connection.move_to(server)
+        if connection.state is NEW:
+            server.pipeline.serve([(connection, data)])
+        return True
+
+    def admits(self, connection: ClientConnection) -> bool:
+        """Whether a connection may have a session where it is; if not, it is closed, and its client tries again."""
+        try:
+            if not connection.tenant or self.cell_of(Target(tenant=connection.tenant)).connections is connection.server:
+                return True
+        except Unplaced as unplaced:
+            self.complain(connection.host, unplaced.reason, f"connection refused: {unplaced}")
+        connection.abort()
+        return False
+
+    def complain(self, host: str, reason: str, why: str) -> None:
+        """Count a refusal, and log it at a limited rate."""
+        self._refusals[reason] += 1
+        if self.default.state.complaints.allows(reason):
+            log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:LOGGED_CHARACTERS])))
+
+    # ---- changes
+
+    def has_left(self, cell: Cell, tenant: bytes) -> bool:
+        """Whether those who came to this cell for a tenant are now in the wrong one."""
+        try:
+            return self.placements.home(tenant) not in (cell, None)
+        except Unplaced as unplaced:
+            return unplaced.reason != "conflict" or cell.whereabouts(tenant).state not in CLAIMS
+
+    def _look(self) -> None:
+        trees = [(cell.availability.serving, cell.state.tree.tenants) for cell in self.cells.values()]
+        placed = [(serving, tenants, tenants and tenants.changed_zxid) for serving, tenants in trees]
+        if placed != self._placed:
+            self._placed = placed
+            for cell in self.cells.values():
+                self._close_strays(cell)
+            self.changed()
+        self._look_count += 1
+        if self._look_count % round(1 / LOOK_S) == 0:
+            self._log_changes()
+
+    def _close_strays(self, cell: Cell) -> None:
+        has_left = cache(partial(self.has_left, cell))
+        strays = [each for each in cell.state.admission if each.tenant and not each.has_ended and has_left(each.tenant)]
+        for connection in strays:
+            connection.abort()
+        if strays:
+            log.info("closed {count} connections whose tenant has left cell {cell}", count=len(strays), cell=cell.name)
+
+    def _log_changes(self) -> None:
+        for name, cell in self.cells.items():
+            fault = "" if cell.is_reachable else cell.health.fault
+            if fault and not self._faults[name]:
+                log.warn("cell {cell} is not served: {fault}", cell=name, fault=fault)
+            elif self._faults[name] and not fault:
+                log.info("cell {cell} is served", cell=name)
+            self._faults[name] = fault
+        before, self.conflicts = self.conflicts, set(map(str, self.placements.conflicts()))
+        for conflict in sorted(self.conflicts - before):
+            log.error("{conflict}", conflict=conflict)
+        before, self._twins = self._twins, set(self._describe_twins())
+        for twins in sorted(self._twins - before):
+            log.error("{twins}", twins=twins)
+
+    def _describe_twins(self) -> Iterator[str]:
+        """Cells with one secret give equal passwords to sessions with equal ids, which are then not told apart."""
+        firsts: dict[bytes, Cell] = {}
+        for cell in self.cells.values():
+            first = firsts.setdefault(cell.state.tree.cell_secret, cell) if cell.availability.serving else cell
+            if first is cell:
+                continue
+            if first.upstream.cluster_id == cell.upstream.cluster_id:
+                yield f"cells {first.name} and {cell.name} are the same cluster; check their upstream addresses"
+            else:
+                yield (
+                    f"cells {first.name} and {cell.name} were restored from one backup, so a client of one could "
+                    "resume a session of the other; start a new cell empty, and move tenants to it"
+                )
+
+    def metrics(self) -> Iterator[Metric]:
+        """Those of the routing."""
+        yield gauge("proxy_tenant_conflicts", len(self.conflicts), "tenants", "Claimed by several cells", PARENT)
+        for reason, count in self._refusals.items():
+            text = "Connections and requests refused because of a tenant's cell"
+            yield counter("proxy_routing_refusals", count, "refusals", text, PARENT, reason=reason)

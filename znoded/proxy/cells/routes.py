@@ -1,0 +1,90 @@
+"""Which cell or tenant a connection is for, by its port, its TLS server name and its client certificate."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from znoded.config.cell_tables import ANY_TENANT, RouteConfig
+from znoded.net.distinguished_name import subject_of
+from znoded.net.printed_names import attributes_of, decode_name, readings
+
+
+class Target(NamedTuple):
+    """At most one of the two is set. With neither, it is the default cell."""
+
+    cell: str = ""
+    tenant: bytes = b""
+
+
+class Caller:
+    """What routes can ask about a connection whose TLS handshake is over. Nothing is looked up before they ask."""
+
+    def __init__(self, transport: Any) -> None:
+        self._transport = transport
+
+    @cached_property
+    def port(self) -> int:
+        """The one that it connected to; 0 for a Unix socket."""
+        return int(getattr(self._transport.getHost(), "port", 0))
+
+    @cached_property
+    def server_name(self) -> str:
+        """In lower case; empty if it sent none."""
+        name = self._transport.getHandle().get_servername() if self._is_tls else None
+        return (name or b"").decode(errors="replace").lower().removesuffix(".")
+
+    @cached_property
+    def subject(self) -> list[tuple[str, str]]:
+        """The attributes of its certificate's subject; none without a certificate."""
+        certificate = self._transport.getPeerCertificate() if self._is_tls else None
+        if certificate is None:
+            return []
+        return attributes_of(decode_name(subject_of(certificate.to_cryptography().tbs_certificate_bytes)))
+
+    @property
+    def _is_tls(self) -> bool:
+        return hasattr(self._transport, "getPeerCertificate")
+
+
+class Routes:
+    """The first route that matches counts."""
+
+    def __init__(self, routes: Sequence[RouteConfig]) -> None:
+        self._routes = [_Route(route) for route in routes]
+
+    def target(self, caller: Caller) -> Target:
+        """Where a connection is to go."""
+        for route in self._routes:
+            if target := route.target(caller):
+                return target
+        return Target()
+
+
+class _Route:
+    def __init__(self, config: RouteConfig) -> None:
+        self._port = config.port
+        name = (config.server_name or "").lower().removesuffix(".")
+        self._server_name = _pattern(name, "[^.]+") if name else None
+        names = readings(config.certificate or "")
+        self._is_unreadable = bool(config.certificate) and not names
+        self._subject = [(kind, _pattern(value, ".+")) for kind, value in attributes_of(names[0] if names else ())]
+        self._target = Target(config.cell or "", (config.tenant or "").encode())
+
+    def target(self, caller: Caller) -> Target | None:
+        if self._is_unreadable or (self._port is not None and self._port != caller.port):
+            return None
+        matches = [self._server_name.fullmatch(caller.server_name)] if self._server_name else []
+        for wanted, pattern in self._subject:
+            candidates = (pattern.fullmatch(value) for kind, value in caller.subject if kind == wanted)
+            matches.append(next(filter(None, candidates), None))
+        if not all(matches):
+            return None
+        named = [match[1] for match in matches if match and match.lastindex]
+        return Target(tenant=named[0].encode()) if named else self._target
+
+
+def _pattern(text: str, tenant: str) -> re.Pattern[str]:
+    return re.compile(f"({tenant})".join(map(re.escape, text.split(ANY_TENANT))))

@@ -1,0 +1,70 @@
+"""The latest committed commands, from which a proxy resumes after it has changed its upstream."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from znoded.jute.checksum import crc32c
+from znoded.proxy.feed.wire import UNKNOWN, Position
+
+#: What Python takes for a batch and for a command, beside their bytes.
+BATCH_OVERHEAD_BYTES = 200
+COMMAND_OVERHEAD_BYTES = 48
+
+#: The log index of the first command, and the commands. Indexes may have gaps between batches.
+Batch = tuple[int, list[bytes]]
+
+
+class Backlog:
+    """All commands after `oldest`, in about `limit_bytes` of memory; the last batch is kept whatever its size."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._limit_bytes = limit_bytes
+        self.reset(Position(0, UNKNOWN))
+
+    def reset(self, position: Position) -> None:
+        """The state was replaced by one at this position."""
+        self._batches: deque[tuple[int, list[bytes], int]] = deque()
+        self._size_bytes = 0
+        self._loaded = position
+        self._dropped: Batch | None = None
+
+    @property
+    def oldest(self) -> Position:
+        """The earliest position from which a proxy can resume."""
+        return self._loaded if self._dropped is None else _end_of(*self._dropped)
+
+    @property
+    def newest(self) -> Position:
+        """The position after the last command."""
+        return _end_of(*self._batches[-1][:2]) if self._batches else self.oldest
+
+    def add(self, first_index: int, commands: list[bytes]) -> None:
+        """These were committed. The list must not be changed afterwards."""
+        size_bytes = BATCH_OVERHEAD_BYTES + COMMAND_OVERHEAD_BYTES * len(commands) + sum(map(len, commands))
+        batches = self._batches
+        batches.append((first_index, commands, size_bytes))
+        self._size_bytes += size_bytes
+        while self._size_bytes > self._limit_bytes and len(batches) > 1:
+            first_index, commands, size_bytes = batches.popleft()
+            self._size_bytes -= size_bytes
+            self._dropped = first_index, commands
+
+    def after(self, position: Position) -> list[Batch] | None:
+        """What follows `position`; None if that is not kept, or the position is not of this history."""
+        later: list[Batch] = []
+        found = self.oldest
+        for first_index, commands, _ in reversed(self._batches):
+            applied = position.log_index - first_index + 1
+            if applied > 0:
+                found = _end_of(first_index, commands[:applied])
+                if applied < len(commands):
+                    later.append((first_index + applied, commands[applied:]))
+                break
+            later.append((first_index, commands))
+        is_same = found.checksum == position.checksum or UNKNOWN in (found.checksum, position.checksum)
+        return later[::-1] if found.log_index == position.log_index and is_same else None
+
+
+def _end_of(first_index: int, commands: list[bytes]) -> Position:
+    return Position(first_index + len(commands) - 1, crc32c(commands[-1]))

@@ -1,0 +1,64 @@
+"""Lets any member list the proxies of the whole cluster: each member tells the others which proxies follow it.
+
+The lists are for operators only. They are not replicated state, and a report may be lost.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+
+from znoded.jute.primitives import JuteError, Reader
+from znoded.proxy.feed.wire import ProxyStatus, decode_statuses
+
+REPORT_MS = 1_000
+#: A list is forgotten when this many reports in a row are missing.
+MISSED_REPORTS = 5
+#: Reports share a connection with the log. This is room for about 3,000 proxies.
+REPORT_BYTES_LIMIT = 256 << 10
+
+
+class ClusterProxies:
+    """`own()` gives the proxies below this member, and `send(report)` sends to all other members."""
+
+    def __init__(self, own: Callable[[], list[ProxyStatus]], send: Callable[[bytes], None], tick_ms: float) -> None:
+        """`tick` is called every `tick_ms`."""
+        self._own = own
+        self._send = send
+        self._kept_ms = MISSED_REPORTS * max(REPORT_MS, tick_ms)
+        self._due_ms = 0
+        self._had_proxies = False
+        #: Raft id -> its last report, and when that came.
+        self._reports: dict[int, tuple[bytes, int]] = {}
+
+    def tick(self, now_ms: int) -> None:
+        """Report if it is time. A member without proxies sends one empty list and then nothing."""
+        if now_ms < self._due_ms:
+            return
+        self._due_ms = now_ms + REPORT_MS
+        self._reports = {key: each for key, each in self._reports.items() if now_ms - each[1] < self._kept_ms}
+        statuses = self._own()
+        if statuses or self._had_proxies:
+            self._had_proxies = bool(statuses)
+            while len(report := json.dumps(statuses).encode()) > REPORT_BYTES_LIMIT:
+                statuses = statuses[: len(statuses) // 2]
+            self._send(report)
+
+    def reported(self, raft_id: int, report: bytes, now_ms: int) -> None:
+        """Another member's report came. It is decoded only when somebody looks."""
+        self._reports[raft_id] = report, now_ms
+
+    def elsewhere(self, connected: Collection[int]) -> dict[int, list[ProxyStatus]]:
+        """The proxies of those other members whose raft id is in `connected`."""
+        lists = {}
+        for raft_id, (report, _) in self._reports.items():
+            if raft_id in connected:
+                with suppress(JuteError):
+                    lists[raft_id] = decode_statuses(Reader(report))
+        return lists
+
+
+def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[dict[str, object]]:
+    """The rows of `/proxies`, by name. `member` is the number of the member that they are below."""
+    return [{**status._asdict(), "member": member} for status in sorted(statuses)]

@@ -1,0 +1,298 @@
+"""One proxy, as its upstream sees it: its subscription, its snapshot, and what it asks for."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from znoded.config.inherited import settings_of
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST, FRAME_BYTES_MOST, MIB
+from znoded.jute.ops import Op
+from znoded.jute.primitives import LONG, JuteError, Reader
+from znoded.net.rate_limited_log import printable
+from znoded.net.wall_clock import wall_ms
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.wire import Kind, Position, ProxyStatus, Welcome
+from znoded.tree.alarms import RAISE_ALARM
+from znoded.tree.commands import (
+    ATTACH,
+    DECIDED_RECONFIG,
+    EXPIRY_SEQUENCE,
+    HEAD,
+    HEAD_BYTES,
+    RECEIPTS,
+    with_time,
+)
+from znoded.tree.migration.commands import BARRIER
+from znoded.tree.moves.commands import END_SESSIONS
+from znoded.tree.rows import Row, copy_rows
+from znoded.tree.tree import CLIENT_OPS
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.connection import PeerConnection
+
+if TYPE_CHECKING:
+    from znoded.proxy.feed.feed import Feed
+
+log = Logger()
+
+#: The commands that a proxy may propose. Terms, membership, expiries and sweeps are for the leader to decide.
+ALLOWED_OPS = {
+    Kind.PROPOSE: frozenset(
+        {*CLIENT_OPS, RECEIPTS, BARRIER, END_SESSIONS, RAISE_ALARM} - {DECIDED_RECONFIG, int(Op.RECONFIG)}
+    ),
+    Kind.ATTACH: frozenset({ATTACH}),
+    Kind.CHANGE: frozenset({int(Op.RECONFIG)}),
+}
+#: A ROWS frame is made in one go, while the upstream's own clients wait.
+ROWS_PER_FRAME = 1_000
+ROWS_FRAME_BYTES = MIB // 2
+ROWS_FRAMES_IN_FLIGHT = 4
+#: The send queue holds a whole backlog and this much more, or the ROWS in flight if large znodes make those larger.
+QUEUE_MARGIN_BYTES = 16 * MIB
+#: What a proxy may have waiting while the log takes nothing. A proxy itself sends less.
+HELD_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
+#: In a cluster. The members would refuse each other's frames with a larger command, again and again.
+COMMAND_BYTES_LIMIT = CELL_COMMAND_BYTES_MOST + MIB // 2
+STATUSES_LIMIT = 1_000
+RETRY_S = 0.05
+
+
+class Downstream:
+    """The upstream's end of a connection whose handshake is done."""
+
+    def __init__(self, feed: Feed, connection: PeerConnection) -> None:
+        self._feed = feed
+        self._state = feed.state
+        self._connection = connection
+        self._out: list[bytes] = []
+        #: Whether it is sent every committed command.
+        self.is_subscribed = False
+        #: Whether it is a proxy's second connection, which has reports and their confirmations alone.
+        self.only_reports = False
+        self._has_asked = False
+        self._counts_on_room = True
+        self._rows: Iterator[Row] | None = None
+        #: Proposals that the back end has not taken yet, in order.
+        self._held: deque[tuple[Kind, list[bytes]]] = deque()
+        self._held_bytes = 0
+        self._statuses: list[ProxyStatus] = []
+        self._reported_ms = self.heard_ms = self._state.monotonic_ms()
+        config = self._state.config
+        rows_bytes = ROWS_FRAMES_IN_FLIGHT * (ROWS_FRAME_BYTES + 2 * config.limits.frame_bytes)
+        queue_bytes = config.proxy.backlog_bytes + max(QUEUE_MARGIN_BYTES, rows_bytes)
+        connection.open(queue_bytes, wire.FRAME_BYTES_LIMIT, self._received)
+        self._when_confirmed(self._welcome)
+
+    @property
+    def takes_snapshot(self) -> bool:
+        return self._rows is not None
+
+    @property
+    def name(self) -> str:
+        """For the log."""
+        where = self._connection.where
+        return f"{printable(self._statuses[0].name)} ({where})" if self._statuses else where
+
+    def statuses(self) -> list[ProxyStatus]:
+        """What it reported last, of itself and of the proxies below it. Overdue reports count as lag."""
+        overdue_ms = max(0, self._state.monotonic_ms() - self._reported_ms - 2_000)
+        return [status._replace(lag_ms=status.lag_ms + overdue_ms) for status in self._statuses]
+
+    # ---- sending
+
+    def send(self, frame: bytes) -> None:
+        """Send a frame at the end of this turn of the reactor, or with the next commands."""
+        if not self._out:
+            self._feed.call_soon(self.flush)
+        self._out.append(frame)
+
+    def send_now(self, frame: bytes) -> None:
+        """Send a frame, and those before it. A proxy that has fallen too far behind is dropped."""
+        if self._out:
+            frame = b"".join((*self._out, frame))
+            self._out.clear()
+        if not self._connection.send(frame) and not self._connection.closing:
+            self._feed.dropped_count += 1
+            log.warn("proxy {name} is too slow and was disconnected (proxy.backlog_bytes)", name=self.name)
+            self._connection.close()
+
+    def flush(self) -> None:
+        if self._out:
+            self.send_now(b"")
+
+    def close(self, why: str) -> None:
+        """The reason reaches the proxy only if it keeps up."""
+        self.send_now(wire.encode(Kind.CLOSE, why.encode()))
+        self._connection.push()
+        self._connection.close()
+
+    def close_when_sent(self, why: str) -> None:
+        """Unlike `close`, it loses no frame."""
+        self.send_now(wire.encode(Kind.CLOSE, why.encode()))
+        self._connection.close_when_sent()
+
+    # ---- subscribing
+
+    def _when_confirmed(self, then: Callable[[], None], is_confirmed: bool | None = None) -> None:
+        """Call `then` once all that is committed now is applied here, however long there is no leader."""
+        backend = self._feed.backend
+        if self._connection.closing:
+            return
+        if is_confirmed:
+            then()
+        elif is_confirmed is None and self._feed.availability.serving and not backend.stall:
+            backend.confirm_reads(partial(self._when_confirmed, then))
+        else:
+            self._feed.reactor.callLater(RETRY_S, self._when_confirmed, then)
+
+    def _welcome(self) -> None:
+        feed, backend, settings = self._feed, self._feed.backend, settings_of(self._state.config)
+        oldest_index = feed.backlog.oldest.log_index
+        config, roster = self._state.config, self._state.tree.roster
+        members = (
+            list(Membership.decode(roster).by_number) if roster and config.cell.members and not config.is_proxy else []
+        )
+        welcome = Welcome(backend.cluster_id, oldest_index, backend.writable, settings, True, feed.proxy_id, members)
+        self.send_now(wire.encode_welcome(welcome))
+
+    def _subscribe(self, position: Position | None, history_bytes: int) -> None:
+        feed = self._feed
+        batches = None if position is None else feed.backlog.after(position)
+        if batches is None and not feed.may_send_snapshot():
+            self.close("it is sending too many snapshots already")
+            return
+        self.is_subscribed = True
+        if batches is not None:
+            for first_index, commands in batches:
+                self._out += wire.command_frames(first_index, commands)
+            self.send_now(wire.encode(Kind.STARTED))
+            return
+        feed.snapshot_count += 1
+        log.info("sending a snapshot to proxy {name}", name=self.name)
+        self._rows = copy_rows(self._state.tree, history_bytes)
+        self.send_now(wire.encode(Kind.SNAPSHOT, LONG.pack(feed.backlog.newest.checksum)))
+        for _ in range(ROWS_FRAMES_IN_FLIGHT):
+            self._send_rows()
+
+    def _send_rows(self) -> None:
+        if self._rows is None:
+            return
+        items: list[bytes] = []
+        size_bytes = 0
+        for row in self._rows:
+            items += row
+            size_bytes += len(row[1]) + len(row[2])
+            if size_bytes >= ROWS_FRAME_BYTES or len(items) >= 3 * ROWS_PER_FRAME:
+                break
+        if not items:
+            self._rows = None
+        self.send_now(wire.encode_list(Kind.ROWS, items) if items else wire.encode(Kind.STARTED))
+
+    # ---- receiving
+
+    def _received(self, payload: bytes) -> None:
+        """Raises JuteError, which closes the connection."""
+        kind, reader = wire.decode(payload)
+        self.heard_ms = self._state.monotonic_ms()
+        backend = self._feed.backend
+        if kind == Kind.SUBSCRIBE and not self._has_asked:
+            self._asked_to_subscribe(reader)
+        elif kind in (Kind.TELL, Kind.READ) and not self._has_asked:
+            self._take_report(kind, reader)
+        elif not self.is_subscribed:
+            raise JuteError(f"the proxy sent a frame of kind {kind} before it had subscribed")
+        elif kind == Kind.READ:
+            self._propose_held()
+            backend.confirm_reads(partial(self._confirmed, reader.long()))
+        elif kind == Kind.TELL:
+            backend.tell_leader(wire.rest(reader))
+        elif kind in ALLOWED_OPS:
+            self._propose(Kind(kind), wire.decode_list(reader))
+        elif kind == Kind.OPEN:
+            request, attach, timeout_ms = reader.unpack(wire.OPEN)
+            if not self._feed.open_session(attach, timeout_ms, partial(self._assigned, request)):
+                self._assigned(request, 0)
+        elif kind == Kind.TAKEN:
+            self._send_rows()
+        elif kind == Kind.USAGE:
+            self._feed.usage_from_below(self, wire.rest(reader))
+        elif kind == Kind.STATUS:
+            self._take_statuses(wire.decode_statuses(reader)[:STATUSES_LIMIT])
+        else:
+            raise JuteError(f"the proxy sent a frame of the unknown kind {kind}")
+
+    def _take_statuses(self, statuses: list[ProxyStatus]) -> None:
+        """The first is the proxy's own. What it inherits is fixed for a connection, so one warning is enough."""
+        is_first = not self._statuses
+        self._statuses, self._reported_ms = statuses, self.heard_ms
+        if is_first and statuses and statuses[0].laxer:
+            laxer = printable(statuses[0].laxer)
+            log.warn("proxy {name} is laxer than this server in: {laxer}", name=self.name, laxer=laxer)
+
+    def _take_report(self, kind: int, reader: Reader) -> None:
+        if not self._feed.availability.serving:
+            raise JuteError("the proxy sent a report to a server that is starting or stopping")
+        self.only_reports = True
+        if kind == Kind.TELL:
+            self._feed.backend.tell_leader(wire.rest(reader))
+        else:
+            self._feed.confirm_reports(partial(self._confirmed, reader.long()))
+
+    def _asked_to_subscribe(self, reader: Reader) -> None:
+        """A proxy may be ahead of a follower. If it is still ahead after a confirmed read, its history is another."""
+        cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
+        self._has_asked = True
+        if index and not any(cluster):
+            self._feed.diverged_count += 1
+        position = Position(index, checksum) if cluster.hex() == self._feed.backend.cluster_id else None
+        self._when_confirmed(partial(self._subscribe, position, history_bytes))
+
+    def _confirmed(self, number: int, is_confirmed: bool) -> None:
+        if is_confirmed:
+            self._counts_on_room = self._feed.backend.writable
+            record = wire.CONFIRMED.pack(number, self._counts_on_room, *wire.summary(self._state.tree))
+            self.send_now(wire.encode(Kind.CONFIRMED, record))
+
+    def _assigned(self, request: int, session_id: int) -> None:
+        self.send(wire.encode(Kind.ASSIGNED, wire.ASSIGNED.pack(request, session_id)))
+
+    def _propose(self, kind: Kind, commands: list[bytes]) -> None:
+        allowed, unpack = ALLOWED_OPS[kind], HEAD.unpack_from
+        for command in commands:
+            if len(command) < HEAD_BYTES or (head := unpack(command))[4] not in allowed or head[3] == EXPIRY_SEQUENCE:
+                raise JuteError("the proxy sent a command that only a member may propose")
+        config = self._state.config
+        if config.cell.members and not config.is_proxy and max(map(len, commands), default=0) > COMMAND_BYTES_LIMIT:
+            raise JuteError(f"the proxy sent a command of more than {COMMAND_BYTES_LIMIT} bytes")
+        self._held_bytes += sum(map(len, commands))
+        if self._held_bytes > HELD_BYTES_LIMIT:
+            raise JuteError(f"the proxy sent more than {HELD_BYTES_LIMIT} bytes of commands that have to wait")
+        held = [(kind, commands)] if kind is Kind.PROPOSE else [(kind, [each]) for each in commands]
+        if kind is Kind.ATTACH:  # a full disk may have room for it, and without it the client cannot even read
+            self._held.extendleft(reversed(held))
+        else:
+            self._held.extend(held)
+        if self._counts_on_room and not self._feed.backend.writable:
+            # The proxy asks for a read at once, and its confirmation makes it refuse further writes.
+            self._counts_on_room = False
+            self.send_now(wire.encode(Kind.RETELL))
+        self._propose_held()
+
+    def _propose_held(self) -> None:
+        """The time in a command is a member's: the clock of a proxy decides nothing."""
+        backend = self._feed.backend
+        while self._held:
+            kind, commands = self._held[0]
+            stamped = with_time(commands, wall_ms())
+            if kind is Kind.PROPOSE or (kind is Kind.CHANGE and backend.standalone):
+                is_taken = backend.propose_accepted(stamped)
+            else:
+                is_taken = (backend.propose_attach if kind is Kind.ATTACH else backend.propose_change)(stamped[0])
+            if not is_taken:
+                return
+            self._held.popleft()
+            self._held_bytes -= sum(map(len, commands))

@@ -1,0 +1,207 @@
+"""Streams committed commands to the proxies that follow this process. Nothing here ever waits for one of them."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable
+from typing import Any
+
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.feature_level import Level
+from znoded.jute.primitives import LONG
+from znoded.net.call_soon import call_soon_of
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.feed import wire
+from znoded.proxy.feed.backlog import Backlog
+from znoded.proxy.feed.downstream import Downstream
+from znoded.proxy.feed.wire import UNKNOWN, Kind, Position, ProxyStatus
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.new_sessions import OpenSession
+from znoded.server.state import ServerState
+from znoded.tenants.tenancy import from_sender
+from znoded.zab_raft.peers.connection import PeerConnection
+
+log = Logger()
+
+PROXIES_LIMIT = 1_000
+#: Each snapshot under way keeps the znodes as they were when it began.
+SNAPSHOTS_LIMIT = 8
+#: A proxy asks for a read several times a second, unless it is loading a snapshot.
+SILENT_MS_LIMIT = 60_000
+CHECK_S = 5.0
+
+
+def takes_proxies(config: Config) -> bool:
+    """Whether proxies or workers can follow a process with this configuration."""
+    return bool(config.proxy.listen or config.client.workers or (config.cell.members and not config.is_proxy))
+
+
+class Feed:
+    """The proxies of one front end."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        backend: Backend,
+        reactor: Reactor,
+        open_session: OpenSession,
+        confirm_reports: Callable[[Callable[[bool], None]], None],
+        usage_reported: Callable[[int, bytes], None],
+        publish_index: Callable[[int], None] | None,
+    ) -> None:
+        """`usage_reported(sender, report)` gets the tenants' usage in other processes.
+
+        Where there are workers, `publish_index` gets the log index of the last command before that is sent.
+        """
+        self.state = state
+        self.availability = availability
+        self.backend = backend
+        self.open_session = open_session
+        self.confirm_reports = confirm_reports
+        self._usage_reported = usage_reported
+        self.reactor = reactor
+        self.call_soon = call_soon_of(reactor)
+        #: Whether proxies can connect. Only then is a backlog kept.
+        self.is_enabled = takes_proxies(state.config)
+        self.backlog = Backlog(state.config.proxy.backlog_bytes)
+        self._publish_index = publish_index
+        #: Snapshots begun, and proxies dropped for being too slow.
+        self.snapshot_count = self.dropped_count = 0
+        #: How often a proxy asked for a snapshot because its copy differed.
+        self.diverged_count = 0
+        self._downstreams: dict[PeerConnection, Downstream] = {}
+        self._sender = secrets.randbits(62) | 1 << 62  # of this process' usage reports; no raft id is that high
+        #: For the `Welcome`.
+        self.proxy_id = self._sender if state.config.is_proxy else 0
+        self._checking: Any = None
+        self._is_stopped = False
+
+    @property
+    def has_subscribers(self) -> bool:
+        return bool(self._subscribed())
+
+    def proxies(self) -> list[ProxyStatus]:
+        """All proxies below this process, those that follow another proxy included."""
+        return [status for each in self._downstreams.values() for status in each.statuses()]
+
+    # ---- connections
+
+    def accepted(self, connection: PeerConnection) -> None:
+        """A proxy has completed the handshake."""
+        downstream = Downstream(self, connection)
+        if self._is_stopped or len(self._downstreams) >= PROXIES_LIMIT:
+            downstream.close("it is stopping" if self._is_stopped else f"it has {PROXIES_LIMIT} proxies already")
+            return
+        self._downstreams[connection] = downstream
+        self._checking = self._checking or self.reactor.callLater(CHECK_S, self._check)
+
+    def gone(self, connection: PeerConnection) -> None:
+        """Its connection is closed."""
+        downstream = self._downstreams.pop(connection, None)
+        if downstream is not None and downstream.is_subscribed and not self._is_stopped:
+            log.info("proxy {name} disconnected", name=downstream.name)
+
+    def may_send_snapshot(self) -> bool:
+        return sum(each.takes_snapshot for each in self._downstreams.values()) < SNAPSHOTS_LIMIT
+
+    def stop(self) -> None:
+        """Send the proxies to another upstream."""
+        self._is_stopped = True
+        if self._checking is not None:
+            self._checking.cancel()
+            self._checking = None
+        self._dismiss("it is stopping")
+
+    def _dismiss(self, why: str) -> None:
+        """Close all connections."""
+        for downstream in list(self._downstreams.values()):
+            downstream.close(why)
+
+    def _check(self) -> None:
+        self._checking = self.reactor.callLater(CHECK_S, self._check) if self._downstreams else None
+        now_ms = self.state.monotonic_ms()
+        for downstream in list(self._downstreams.values()):
+            if now_ms - downstream.heard_ms > SILENT_MS_LIMIT:
+                downstream.close(f"the proxy was silent for {SILENT_MS_LIMIT // 1000} s")
+
+    # ---- what happens at the front end
+
+    def committed(self, first_index: int, commands: list[bytes]) -> None:
+        """These are about to be applied here."""
+        self.backlog.add(first_index, commands)
+        if self._publish_index is not None:
+            self._publish_index(first_index + len(commands) - 1)
+        if self._downstreams:
+            for frame in wire.command_frames(first_index, commands):
+                for downstream in self._subscribed():
+                    downstream.send_now(frame)
+
+    def state_replaced(self) -> None:
+        """The tree was loaded from a checkpoint or a snapshot, so the stream has a gap."""
+        self.backlog.reset(Position(wire.index_of(self.state.tree), UNKNOWN))
+        for downstream in self._subscribed():
+            downstream.close("it has loaded a snapshot")
+
+    def settings_changed(self) -> None:
+        """This proxy has inherited other settings. Those below it get them when they connect again."""
+        self._dismiss("its settings have changed")
+
+    def digest_begun(self, index: int) -> None:
+        """All commands up to this log index are sent, and no later one: the proxies compute their digests."""
+        self._send_digest_frame(wire.encode(Kind.DIGEST_REQUEST, LONG.pack(index)))
+
+    def digest_settled(self, index: int, value: int) -> None:
+        """The digest that they should have got."""
+        self._send_digest_frame(wire.encode(Kind.DIGEST, wire.DIGEST.pack(index, value)))
+
+    def state_doubted(self, why: str, index: int, expected: int) -> None:
+        """The tree differs from the cluster's. A proxy may have got it from here, so it compares before it leaves."""
+        self.digest_settled(index, expected)
+        for downstream in list(self._downstreams.values()):
+            downstream.close_when_sent(why)
+
+    def _send_digest_frame(self, frame: bytes) -> None:
+        """A proxy that has applied the rise to level 4 knows these frames."""
+        if self.state.tree.level >= Level.SAFETY:
+            for downstream in self._subscribed():
+                if not downstream.takes_snapshot:
+                    downstream.send_now(frame)
+
+    def reports_lost(self) -> None:
+        """There is a new connection to a leader: what the proxies told the leader lately may be lost."""
+        for downstream in list(self._downstreams.values()):
+            if downstream.is_subscribed or downstream.only_reports:
+                downstream.send_now(wire.encode(Kind.RETELL))
+
+    # ---- the tenants' usage, which every member and proxy reports to all others
+
+    def share_usage(self, report: bytes) -> None:
+        """This process' own report."""
+        backend = self.backend
+        if not backend.standalone:
+            backend.tell_members(from_sender(self._sender, report) if self.state.config.is_proxy else report)
+        self._pass_down(from_sender(self._sender, report))
+
+    def usage_from_above(self, sender: int, report: bytes) -> None:
+        """A report from another member, or from a proxy's upstream."""
+        self._usage_reported(sender, report)
+        self._pass_down(from_sender(sender, report))
+
+    def usage_from_below(self, source: Downstream, report: bytes) -> None:
+        """A report from a proxy, which names its sender itself."""
+        self._usage_reported(0, report)
+        if not self.backend.standalone:
+            self.backend.tell_members(report)
+        self._pass_down(report, source)
+
+    def _pass_down(self, report: bytes, source: Downstream | None = None) -> None:
+        for downstream in self._subscribed():
+            if downstream is not source:
+                downstream.send(wire.encode(Kind.USAGE, report))
+
+    def _subscribed(self) -> list[Downstream]:
+        return [each for each in self._downstreams.values() if each.is_subscribed]

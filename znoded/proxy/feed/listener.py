@@ -1,0 +1,72 @@
+"""A port for proxies alone, which a standalone server or a proxy needs since it has no peer port."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from twisted.logger import Logger
+
+from znoded.access.peer_credentials import is_unprotected, peer_tls, proxy_door
+from znoded.config import Config
+from znoded.net.listen import Listener, listen
+from znoded.net.reactor_types import Reactor
+from znoded.net.tls_transport import TlsFactory
+from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
+from znoded.zab_raft.peers.gate import Gate
+from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.identity import NOBODY
+from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.proxies import Proxies
+from znoded.zab_raft.peers.refusal_log import RefusalLog
+
+log = Logger()
+
+
+class _OnlyProxies:
+    """The `Guests` of an acceptor that has nothing for members, and knows none."""
+
+    def __init__(self, feed: Proxies) -> None:
+        self._feed = feed
+
+    def accepted(self, connection: Incoming, hello: Hello) -> None:
+        if hello.purpose is Purpose.PROXY:
+            self._feed.accepted(connection)
+        else:
+            connection.refuse("a member dialled the port for proxies (proxy.listen): check the peer addresses")
+
+    def gone(self, connection: Incoming, by_other: bool) -> None:
+        self._feed.gone(connection)
+
+    def admit(self, raft_id: int, incarnation: bytes) -> bool:
+        return False
+
+    has = admit
+
+
+def proxy_acceptor(reactor: Reactor, config: Config, feed: Proxies) -> Acceptor:
+    """A factory of connections that authenticate as at a peer port, and then belong to `feed`."""
+    guests = _OnlyProxies(feed)
+    pinning = None
+    if tls := config.cell.tls:
+        hosts = {number: member.peer for number, member in config.cell.members.items()}
+        pinning = Pinning(hosts, tls.verify_hosts, tls.verify_incoming_hosts)
+    gate = Gate(NOBODY, "", b"", guests, pinning=pinning, proxy_door=proxy_door(config, feed))
+    return Acceptor(reactor, gate, RefusalLog(reactor.seconds), guests, os.urandom)
+
+
+async def listen_for_proxies(reactor: Reactor, config: Config, feed: Proxies) -> Listener | None:
+    """Open `proxy.listen`, if it is set. Raises CannotListenError or TlsFilesError."""
+    endpoint, cell = config.proxy.listen, config.cell
+    if not endpoint:
+        return None
+    if not config.proxy.secret_file and is_unprotected(config, endpoint):
+        log.warn(
+            "the port for proxies ({endpoint}) has no authentication: whoever reaches it can read and change all "
+            "data; set proxy.secret_file, or [cluster.tls] with certificates required",
+            endpoint=endpoint,
+        )
+    factory: Any = proxy_acceptor(reactor, config, feed)
+    if cell.tls:
+        factory = TlsFactory(peer_tls(cell.tls).server, factory, reactor, accepts_plain=cell.tls.port_unification)
+    return await listen(reactor, endpoint, factory)

@@ -1,0 +1,237 @@
+"""The frames between a proxy and its upstream, after the peer handshake. Each is a kind and a record.
+
+    proxy                                   upstream
+                                        <-  WELCOME, once it has confirmed a read
+    SUBSCRIBE                           ->
+                                        <-  the COMMANDS that the proxy lacks, or SNAPSHOT and ROWS; then STARTED
+    PROPOSE, ATTACH, CHANGE, OPEN, TELL ->
+    READ                                ->
+                                        <-  COMMANDS, ASSIGNED, CONFIRMED, RETELL, DIGEST_REQUEST, DIGEST
+
+The upstream sends in the order in which things happen. So a proxy that reads CONFIRMED has applied all that the read
+has to see, and it knows the id of a new session before the command that creates it.
+
+A connection that does not subscribe may carry TELL, READ, CONFIRMED and RETELL, if the welcome has `takes_reports`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from io import BytesIO
+from struct import Struct, pack, unpack_from
+from typing import Any, NamedTuple
+
+from znoded.config.schema import FRAME_BYTES_MOST, MIB
+from znoded.jute.primitives import INT, LONG, JuteError, Reader
+from znoded.tree.tree import Tree
+
+#: A frame takes no more items once it has this many bytes.
+CHUNK_BYTES = MIB
+#: A row of the history has the data of a znode before and after a change.
+FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
+MAX_TEXT_CHARACTERS = 200
+
+_HEAD = Struct(">iB")
+#: The number of the read; whether the upstream takes writes; its `summary`.
+CONFIRMED = Struct(">q?qqq")
+#: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
+SUBSCRIBE = Struct(">16sqqq")
+#: The number of the request, the attach and the timeout.
+OPEN = Struct(">qqi")
+#: The number of the request and the session id, which is 0 if there will be no session.
+ASSIGNED = Struct(">qq")
+#: The log index and the digest.
+DIGEST = Struct(">qQ")
+
+
+class Kind(IntEnum):
+    """What a frame carries. A list is a count, the lengths, and the items."""
+
+    #: A `Welcome`.
+    WELCOME = 1
+    SUBSCRIBE = 2
+    #: Long: the checksum of the `Position` of the snapshot that follows. Later COMMANDS come between its ROWS.
+    SNAPSHOT = 3
+    #: A list: table, key, value, and so on. The proxy answers each with TAKEN.
+    ROWS = 4
+    TAKEN = 5
+    #: The proxy has all that the upstream has applied, and may send the frames below.
+    STARTED = 6
+    #: Long: the log index of the first; a list of committed commands.
+    COMMANDS = 7
+    #: Lists of commands for `Backend.propose`, `propose_attach` and `propose_change`.
+    PROPOSE = 8
+    ATTACH = 9
+    CHANGE = 10
+    OPEN = 11
+    ASSIGNED = 12
+    #: Long: a number that grows. CONFIRMED answers it and all lower ones; without a leader nothing does.
+    READ = 13
+    CONFIRMED = 14
+    #: For `Backend.tell_leader`.
+    TELL = 15
+    #: TELL frames may have been lost: the proxy reports its sessions again, and repeats its reads after that.
+    RETELL = 16
+    #: A report of `Tenancy`, in either direction.
+    USAGE = 17
+    #: JSON: a `ProxyStatus` for the proxy and for each one below it.
+    STATUS = 18
+    #: Text: why the upstream closes the connection.
+    CLOSE = 19
+    #: From feature level 4. Long: a log index, at which the proxy is now: it computes the digest of its copy.
+    DIGEST_REQUEST = 30
+    #: From feature level 4: the cluster's digest at the index of a request, which need not be the upstream's.
+    DIGEST = 31
+
+
+class Position(NamedTuple):
+    """The log index of the last command applied, and the CRC of that command; `UNKNOWN` after a checkpoint was loaded.
+
+    The checksum tells apart two histories of one cluster, as after a copy of its data directories was put back.
+    """
+
+    log_index: int
+    checksum: int
+
+
+UNKNOWN = -1
+
+
+def index_of(tree: Tree) -> int:
+    """The log index of the last command applied."""
+    return tree.zxid - tree.base
+
+
+def summary(tree: Tree) -> tuple[int, int, int]:
+    """Figures that are equal in two copies of a tree, and cost nothing to compare."""
+    return tree.zxid, len(tree.nodes), len(tree.sessions)
+
+
+class Welcome(NamedTuple):
+    """A proxy at `oldest_index` or later can resume without a snapshot. `settings` are those that it inherits."""
+
+    cluster: str
+    oldest_index: int
+    writable: bool
+    settings: dict[str, Any]
+    takes_reports: bool
+    #: Tells apart the proxies behind one address; 0 at a member.
+    proxy_id: int
+    #: The numbers of all members, if the upstream is a member of a cluster.
+    members: Sequence[int] = ()
+
+
+class ProxyStatus(NamedTuple):
+    """What a proxy reports of itself. `via` is the proxy that it follows; empty if it follows whoever has this."""
+
+    name: str
+    address: str
+    version: str
+    connections: int
+    lag_ms: int
+    via: str
+    #: The settings in which it is laxer than its upstream, in words.
+    laxer: str = ""
+    #: What would leave it without an upstream, in words.
+    warning: str = ""
+
+
+def encode(kind: Kind, *parts: bytes) -> bytes:
+    """A whole frame, with its length."""
+    return b"".join((_HEAD.pack(1 + sum(map(len, parts)), kind), *parts))
+
+
+def decode(payload: bytes) -> tuple[int, Reader]:
+    """The kind of a frame, and a reader of its record. Raises JuteError."""
+    if not payload:
+        raise JuteError("an empty frame")
+    return payload[0], Reader(payload, 1)
+
+
+def rest(reader: Reader) -> bytes:
+    """The bytes that were not read yet."""
+    return reader.data[reader.position :]
+
+
+def encode_list(kind: Kind, items: Sequence[bytes], head: bytes = b"") -> bytes:
+    """A frame with a list, after `head`."""
+    return encode(kind, head, pack(f">{len(items) + 1}I", len(items), *map(len, items)), *items)
+
+
+def decode_list(reader: Reader) -> list[bytes]:
+    """The list at the end of a frame. Raises JuteError."""
+    count = reader.int()
+    if not 0 <= count <= reader.remaining // INT.size:
+        raise JuteError(f"a list of {count} items in {reader.remaining} bytes")
+    lengths = unpack_from(f">{count}I", reader.data, reader.position)
+    start = reader.position + count * INT.size
+    if sum(lengths) != reader.end - start:
+        raise JuteError("the lengths of a list do not add up to its frame")
+    items = BytesIO(reader.data)
+    items.seek(start)
+    return list(map(items.read, lengths))
+
+
+def chunks(items: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+    """The items in order, as many at a time as belong in one frame."""
+    start = size_bytes = 0
+    if sum(map(len, items)) > CHUNK_BYTES:
+        for end, item in enumerate(items, 1):
+            size_bytes += len(item)
+            if size_bytes >= CHUNK_BYTES:
+                yield items[start:end]
+                start, size_bytes = end, 0
+    if start < len(items):
+        yield items[start:] if start else items
+
+
+def command_frames(first_index: int, commands: Sequence[bytes]) -> Iterator[bytes]:
+    """The COMMANDS frames for a batch."""
+    for chunk in chunks(commands):
+        yield encode_list(Kind.COMMANDS, chunk, LONG.pack(first_index))
+        first_index += len(chunk)
+
+
+def encode_welcome(welcome: Welcome) -> bytes:
+    return encode(Kind.WELCOME, json.dumps(welcome._asdict()).encode())
+
+
+def decode_welcome(reader: Reader) -> Welcome:
+    """Raises JuteError. Fields of later versions are ignored."""
+    match fields := _json(reader):
+        case {"cluster": str(cluster), "oldest_index": int(oldest), "writable": bool(writable), "settings": dict(keys)}:
+            takes_reports = fields.get("takes_reports") is True
+            members = fields.get("members", [])
+            if isinstance(members, list) and all(isinstance(number, int) for number in members):
+                return Welcome(cluster, oldest, writable, keys, takes_reports, fields.get("proxy_id", 0), members)
+    raise JuteError("invalid welcome frame")
+
+
+def encode_statuses(statuses: Sequence[ProxyStatus]) -> bytes:
+    return encode(Kind.STATUS, json.dumps(statuses).encode())
+
+
+def decode_statuses(reader: Reader) -> list[ProxyStatus]:
+    """Raises JuteError. Fields of later versions are ignored."""
+    rows = _json(reader)
+    if not isinstance(rows, list):
+        raise JuteError("invalid status frame")
+    return list(map(_status, rows))
+
+
+def _status(row: object) -> ProxyStatus:
+    match row:
+        case [str(name), str(address), str(version), int(connections), int(lag_ms), str(via), *later]:
+            name, address, version, via = (text[:MAX_TEXT_CHARACTERS] for text in (name, address, version, via))
+            remarks = (str(text)[:MAX_TEXT_CHARACTERS] for text in later[:2])
+            return ProxyStatus(name, address, version, connections, lag_ms, via, *remarks)
+    raise JuteError("invalid status frame")
+
+
+def _json(reader: Reader) -> Any:
+    try:
+        return json.loads(rest(reader))
+    except (ValueError, RecursionError) as error:
+        raise JuteError("a frame that should be JSON is not") from error

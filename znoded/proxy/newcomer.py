@@ -1,0 +1,119 @@
+"""A server that only its own file lists serves as a proxy of the cluster, until the membership has it.
+
+It is a member or a proxy, never both: as a proxy it has no peer port and no Raft, and its data directory stays empty.
+So it joins afterwards by the same rules as any new member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from twisted.internet.task import LoopingCall
+
+from znoded.config import Config
+from znoded.config.proxy_file import HISTORY_BYTES
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.link import route_of
+from znoded.proxy.search import Search
+from znoded.proxy.upstream import Upstream
+from znoded.tree.tree import Tree
+from znoded.zab_raft.membership.members import Membership
+
+CHECK_S = 0.2
+#: A server that is added this soon after its start joins without having been a proxy.
+WAIT_S = 5.0
+#: Without an upstream for so long, it is a new member again: the others may be waiting for it, to bootstrap.
+STRANDED_S = 10.0
+
+
+def as_proxy(config: Config) -> Config:
+    """The configuration with which this member follows the others of its file."""
+    return replace(
+        config,
+        proxy=replace(config.proxy, upstream=_others(config)),
+        history=replace(config.history, bytes=min(config.history.bytes, HISTORY_BYTES)),
+        migrate=None,
+    )
+
+
+def _others(config: Config) -> tuple[str, ...]:
+    return tuple(each.peer for number, each in config.cell.members.items() if number != config.member)
+
+
+class Unlisted:
+    """While `is_waiting()`, asks the others as a proxy; calls `then()` if they admit it and do not have its number."""
+
+    def __init__(
+        self, config: Config, reactor: Reactor, is_waiting: Callable[[], bool], then: Callable[[], None]
+    ) -> None:
+        self._config = config
+        self._reactor = reactor
+        self._is_waiting = is_waiting
+        self._then = then
+        self._since_s = reactor.seconds()
+        self._search: Search | None = None
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._timer.start(CHECK_S, now=False)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+        self._end_search()
+
+    def _end_search(self) -> None:
+        if search := self._search:
+            self._search = None
+            search.stop()
+
+    def _check(self) -> None:
+        config, now_s = self._config, self._reactor.seconds()
+        if not self._is_waiting():
+            self._since_s = now_s
+            self._end_search()
+        if now_s - self._since_s < WAIT_S:
+            return
+        if self._search is None:
+            route = route_of(config, self._reactor)
+            self._search = Search(self._reactor, route, _others(config), lambda: None, lambda *_: None, is_quiet=True)
+        lists = [link.welcome.members for link in self._search.candidates if link.welcome and link.welcome.members]
+        if lists and not any(config.member in members for members in lists):
+            self.stop()
+            self._then()
+        else:
+            self._search.dial_next()
+
+
+class Guest:
+    """While it serves as a proxy: calls `then(why)` when it is to be a member again."""
+
+    def __init__(
+        self, number: int, reactor: Reactor, tree: Tree, upstream: Upstream, then: Callable[[str], None]
+    ) -> None:
+        self._number = number
+        self._reactor = reactor
+        self._tree = tree
+        self._upstream = upstream
+        self._then = then
+        self._reached_s = reactor.seconds()
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._timer.start(CHECK_S, now=False)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+
+    def _check(self) -> None:
+        now_s, roster = self._reactor.seconds(), self._tree.roster
+        if self._upstream.reaches_leader or (self._upstream.address and self._upstream.stall):
+            self._reached_s = now_s
+        if roster and self._number in Membership.decode(roster).by_number:
+            self._then("this server was added to the cluster, and joins it as a member")
+        elif now_s - self._reached_s > STRANDED_S:
+            self._then(f"no member with a leader was reached for {STRANDED_S:g} s; waiting as a new member again")

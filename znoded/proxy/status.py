@@ -1,0 +1,107 @@
+"""A proxy's upstream as the four-letter words, the metrics and the web page show it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import PARENT, Metric, counter, gauge, info
+from znoded.proxy.feed.cluster_proxies import listed_proxies
+from znoded.proxy.feed.feed import Feed
+from znoded.proxy.upstream import Upstream
+from znoded.server.metrics import digest_metrics
+from znoded.status.clients import Clients
+from znoded.status.server_view import StateView
+
+
+class UpstreamStatus:
+    """The `BackendView` of a proxy. `cells()` has that of each cell, if the process has several."""
+
+    #: Of the modes that ZooKeeper's tools know, the one of a server without a vote.
+    mode = "observer"
+    is_proxy = True
+    proposal_sizes = None
+    last_checkpoint = None
+    directories = ("", "")
+
+    def __init__(
+        self,
+        upstream: Upstream,
+        state: StateView,
+        clients: Clients,
+        feed: Feed,
+        name: Callable[[], str],
+        fault: Callable[[], str],
+        cells: Callable[[], Mapping[str, UpstreamStatus]],
+    ) -> None:
+        self._upstream = upstream
+        self._state = state
+        self._clients = clients
+        self._feed = feed
+        self._name = name
+        self._fault = fault
+        self._cells = cells
+
+    @property
+    def reaches_leader(self) -> bool:
+        return self._upstream.reaches_leader
+
+    @property
+    def outstanding(self) -> int:
+        return self._upstream.outstanding
+
+    def directory_bytes(self) -> tuple[int, int]:
+        return 0, 0
+
+    def ensemble(self) -> None:
+        return None
+
+    def histograms(self) -> dict[str, Histogram]:
+        return {}
+
+    def proxies(self) -> list[dict[str, object]]:
+        """Those below this process."""
+        return listed_proxies(self._feed.proxies(), None)
+
+    def metrics(self) -> Iterator[Metric]:
+        upstream = self._upstream
+        yield info("proxy_name", self._name())
+        yield info("proxy_upstream", upstream.address)
+        is_connected = int(upstream.reaches_leader)
+        yield gauge("proxy_upstream_connected", is_connected, "", "1 while an upstream confirms reads", PARENT)
+        yield gauge("proxy_lag_seconds", upstream.lag_ms / 1000, "seconds", "Lag behind the cluster", PARENT)
+        yield counter("proxy_upstream_changes", upstream.changes, "changes", "Upstreams after the first one", PARENT)
+        yield counter("proxy_snapshots", upstream.snapshots, "snapshots", "Snapshots loaded", PARENT)
+        yield from digest_metrics(*upstream.latest_digest)
+
+    def overview(self) -> dict[str, object]:
+        upstream, cells = self._upstream, self.cells()
+        return {
+            "proxy": {
+                "name": self._name(),
+                "upstream": upstream.address,
+                "upstreams": upstream.addresses.all,
+                "warning": upstream.addresses.warning,
+                "lag_ms": upstream.lag_ms,
+                "changes": upstream.changes,
+                "fault": self._fault(),
+                **({"cell": self._state.cell_name, "cells": cells} if cells else {}),
+            }
+        }
+
+    def cells(self) -> list[dict[str, object]]:
+        """The state of each cell of a process that has several."""
+        return [{"name": name, **status.summary()} for name, status in self._cells().items()]
+
+    def summary(self) -> dict[str, object]:
+        """Its row among the cells."""
+        upstream, tree = self._upstream, self._state.tree
+        return {
+            "cluster": upstream.cluster_id,
+            "fault": self._fault(),
+            "upstream": upstream.address,
+            "lag_ms": upstream.lag_ms,
+            "tenants": len(tree.tenants.by_name) if tree.tenants else 0,
+            "znodes": len(tree.nodes),
+            "connections": len(self._clients.connections()),
+        }

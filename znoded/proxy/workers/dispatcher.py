@@ -1,0 +1,121 @@
+"""The parent accepts every connection, and gives it to the process that has the fewest, itself included.
+
+With SO_REUSEPORT the kernel would spread them instead. But it also queues them for a process that hangs, lets any
+other server of the same user share the port, and does not work for Unix sockets or those from systemd.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from twisted.internet.tcp import Port
+
+from znoded.net.listen import Listener, is_plain_socket
+from znoded.net.mailbox import SOCKETS_MOST
+from znoded.net.open_files import room_for_connections
+from znoded.net.polling import SocketPoller
+from znoded.net.reactor_types import Reactor
+from znoded.net.time_share import TimeShare
+from znoded.proxy.workers.child import Child
+from znoded.server.listeners import Ports
+
+#: A worker that has not taken a connection after this time loses it, and gets no more until its next heartbeat.
+TAKE_S = 0.25
+
+
+class Dispatcher(Ports):
+    """The client ports of a parent."""
+
+    def __init__(self, reactor: Reactor, takers: Callable[[], list[Child]], may_accept: Callable[[], bool]) -> None:
+        """`takers()` are the workers that can serve a client now. Unless `may_accept()`, clients wait for `resume`."""
+        super().__init__(reactor)
+        self._takers = takers
+        self._may_accept = may_accept
+        self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
+        self._paused: list[Port] = []
+        self._backlogged: dict[str, TimeShare] = {}
+        self._watched: set[Child] = set()
+        self._descriptors_most = room_for_connections()
+        #: As `Child.load`. If it were more current than those, the parent would get all short-lived connections.
+        self.own_load = 0
+
+    def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
+        super().opened(label, listener, poller)
+        for port in listener.ports:
+            if isinstance(port, Port) and is_plain_socket(listener.endpoint):
+                self._entrances[label] = poller, port.factory
+                port.doRead = partial(self._accept, label, port, port.doRead)  # type: ignore[method-assign]
+
+    def resume(self) -> None:
+        """Accept again, if that is allowed now."""
+        if self._paused and self._may_accept():
+            paused, self._paused = self._paused, []
+            for port in paused:
+                if port.connected and not port.disconnecting:
+                    port.startReading()
+
+    def _accept(self, label: str, port: Port, accept_here: Callable[[], None]) -> None:
+        """One batch; if that was too little the last time, as many as fit into a share of the time."""
+        if not self._may_accept():
+            port.stopReading()
+            self._paused.append(port)
+            return
+        share = self._backlogged.pop(label, None)
+        deadline_s = share.deadline_s() if share else 0.0
+        while self._accept_batch(label, port, accept_here):
+            if time.monotonic() >= deadline_s:
+                self._backlogged[label] = TimeShare(0.0)
+                return
+
+    def _accept_batch(self, label: str, port: Port, accept_here: Callable[[], None]) -> bool:
+        """Returns whether more may wait and there are descriptors for them: refused ones are closed only later."""
+        if not self._takers():
+            accept_here()
+            return False
+        clients: list[socket.socket] = []
+        while len(clients) < SOCKETS_MOST:
+            try:
+                clients.append(port.socket.accept()[0])
+            except BlockingIOError:
+                break
+            except OSError:
+                accept_here()  # which knows what to do when descriptors or memory run out
+                break
+        may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._descriptors_most
+        self.place(label, clients)
+        return may_go_on
+
+    def place(self, label: str, clients: Sequence[socket.socket]) -> None:
+        """Find a process for each of these connections."""
+        takers = self._takers()
+        shares: dict[Child, list[socket.socket]] = {}
+        own = []
+        for client in clients:
+            child = min(takers, key=lambda each: each.load, default=None)
+            if child is None or child.load > self.own_load:
+                own.append(client)
+                self.own_load += 1
+            else:
+                shares.setdefault(child, []).append(client)
+                child.load += 1
+        for child, share in shares.items():
+            if not child.hand_over(label, share):
+                own += share
+            elif child not in self._watched:
+                self._watched.add(child)
+                self._reactor.callLater(TAKE_S, self._check, child)
+        poller, factory = self._entrances[label]
+        poller.adopt(own, factory)
+
+    def _check(self, child: Child) -> None:
+        age_s = child.inbox.oldest_age_s()
+        if age_s is not None and age_s < TAKE_S:
+            self._reactor.callLater(TAKE_S - age_s, self._check, child)
+            return
+        self._watched.remove(child)
+        if age_s is not None:
+            child.take_back(self.place)

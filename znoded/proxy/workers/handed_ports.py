@@ -1,0 +1,36 @@
+"""The client ports of a worker, whose connections its parent accepts."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from typing import Any
+
+from znoded.net.balancers import Balancers
+from znoded.net.listen import Listener, wrapped_factory
+from znoded.net.polling import SocketPoller
+from znoded.net.reactor_types import Reactor
+from znoded.server.listeners import Ports, label_of
+
+
+class HandedPorts(Ports):
+    """The client ports of a worker. It listens nowhere, and serves what its parent has accepted."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        super().__init__(reactor)
+        self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
+        self.taken_count = 0
+
+    async def open(
+        self, kind: str, endpoints: Sequence[str], factory: Any, poller: SocketPoller, balancers: Balancers | None
+    ) -> list[Listener]:
+        for endpoint in endpoints:
+            wrapped = wrapped_factory(self._reactor, endpoint, factory, framed=True, balancers=balancers)
+            self._entrances[label_of(kind, endpoint)] = poller, wrapped
+        return []
+
+    def take(self, label: str, clients: list[socket.socket]) -> None:
+        """Serve these."""
+        self.taken_count += len(clients)
+        poller, factory = self._entrances[label]
+        poller.adopt(clients, factory)

@@ -1,0 +1,293 @@
+"""The workers of a parent: starts them, feeds them, restarts them and stops them."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+from collections.abc import Callable, Iterator, MutableSequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.inherited import settings_of
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.reactor_types import Reactor
+from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.listener import proxy_acceptor
+from znoded.proxy.workers.child import Child
+from znoded.proxy.workers.dispatcher import Dispatcher
+from znoded.proxy.workers.messages import HEARTBEAT_S, Heartbeat, Settings, Start, Stop, SurveyAnswer, Word, WordAnswer
+from znoded.proxy.workers.progress import indexes_in, new_memory
+from znoded.proxy.workers.surveys import Surveys
+from znoded.server.availability import Availability
+from znoded.server.handshake import new_mark, sibling_mark
+from znoded.server.listeners import Listeners
+from znoded.server.state import ServerState
+from znoded.status.four_letter_words import Words
+from znoded.status.server_status import ServerStatus
+from znoded.zab_raft.replica.waiters import Waiters
+
+#: A worker without a heartbeat for so long is killed. One that does not serve yet may be loading a large snapshot.
+HUNG_S = 10
+HUNG_WHILE_STARTING_S = 60
+#: The delay of a restart doubles with each end in a row; a worker that lived for `STABLE_S` breaks the row.
+RESTART_S_LEAST = 0.1
+RESTART_S_MOST = 30.0
+STABLE_S = 60.0
+#: How long the parent's start waits for the workers' interpreters, and its stop for their end.
+LAUNCH_S = 10.0
+STOP_S = 5.0
+#: How long clients may wait for the first workers.
+HOLD_S_MOST = 2.0
+
+log = Logger()
+
+
+@dataclass(slots=True)
+class _Slot:
+    """A worker, through all its processes."""
+
+    number: int
+    child: Child | None = None
+    restart_count: int = 0
+    delay_s: float = 0.0
+    timer: IDelayedCall | None = None
+    #: Its first process has neither served nor ended yet.
+    is_new: bool = True
+
+
+class _Cell(NamedTuple):
+    """What the pool uses of one front end of the parent."""
+
+    state: ServerState
+    availability: Availability
+    feed: Feed
+    words: Words
+    surveys: Surveys
+
+
+class Pool:
+    """The parent's front ends use its `listeners` and its `mark`, and are added before the start."""
+
+    def __init__(self, reactor: Reactor, config: Config) -> None:
+        self._reactor = reactor
+        self._config = config
+        self._cells: list[_Cell] = []
+        self._newest_indexes: list[MutableSequence[int]] = []
+        self._slots = [_Slot(number) for number in range(1, config.client.workers + 1)]
+        self._waiters = Waiters(reactor)
+        self._looking = LoopingCall(self._look)
+        self._looking.clock = reactor
+        self._is_stopping = False
+        self._spawn_count = 0
+        self._memory = -1
+        self._settings: Settings
+        self._awaited_since_s: float | None = None
+        self.ports = Dispatcher(reactor, self._takers, self._may_accept)
+        self.listeners = Listeners(reactor, self.ports)
+        self.mark = new_mark()
+
+    def next_publisher(self) -> Callable[[int], None]:
+        """Tells the workers the log index of the last command, for the cell that is added next."""
+        cell = len(self._cells)
+
+        def publish(index: int) -> None:
+            self._newest_indexes[cell][0] = index
+
+        return publish
+
+    def add_cell(self, state: ServerState, availability: Availability, feed: Feed, status: ServerStatus) -> Words:
+        """In the order of `proxy.cells`. Returns the cell's four-letter words, which ask the workers first."""
+        cell = len(self._cells)
+        surveys = Surveys(self._reactor, cell, status.clients, self._responsive)
+        words = Words(status, state.config.words.allow, surveys.refresh)
+        status.register(partial(self._metrics, cell))
+        self._cells.append(_Cell(state, availability, feed, words, surveys))
+        return words
+
+    @property
+    def _servers(self) -> list[ServerStatus]:
+        return [cell.words.server for cell in self._cells]
+
+    @property
+    def _children(self) -> list[Child]:
+        return [slot.child for slot in self._slots if slot.child is not None]
+
+    # ---- life
+
+    def start(self) -> Deferred[None]:
+        """Fires when the processes run, so that they lack only their copies of the tree. Raises OSError."""
+        self._memory = new_memory(len(self._cells))
+        self._newest_indexes = indexes_in(self._memory)
+        self._settings = self._current_settings()
+        for slot in self._slots:
+            self._spawn(slot)
+        self._looking.start(HEARTBEAT_S, now=False)
+        return self._waiters.until(lambda: all(child.serves for child in self._children), LAUNCH_S)
+
+    def drain(self) -> Deferred[None]:
+        """Have the workers close their connections over `client.drain_ms` and end. Fires then, or when cancelled."""
+        self._ask_to_stop(with_drain=True)
+        ended = self._waiters.until(lambda: not self._children, self._config.client.drain_ms / 1000)
+        return ended.addErrback(lambda _cancelled: None)
+
+    async def stop(self) -> None:
+        """End all processes. The front ends have to serve until then, so that writes under way are answered."""
+        self._ask_to_stop(with_drain=False)
+        await self._waiters.until(lambda: not self._children, STOP_S)
+        for child in self._children:
+            log.warn("worker {worker} did not stop within {s:g} s; killing it", worker=child.number, s=STOP_S)
+            child.kill()
+        await self._waiters.until(lambda: not self._children, STOP_S)
+        if self._looking.running:
+            self._looking.stop()
+            os.close(self._memory)
+
+    def _ask_to_stop(self, *, with_drain: bool) -> None:
+        self._is_stopping = True
+        self.listeners.close()
+        for slot in self._slots:
+            if slot.timer is not None and slot.timer.active():
+                slot.timer.cancel()
+        for child in self._children:
+            if child.serves:
+                child.send(Stop(with_drain))
+            else:
+                child.kill()  # it has no clients yet
+
+    def _spawn(self, slot: _Slot) -> None:
+        marks = {self.mark, *(child.mark for child in self._children)}
+        while (mark := sibling_mark(self.mark, self._spawn_count)) in marks:
+            self._spawn_count += 1
+        self._spawn_count += 1
+        try:
+            slot.child = child = Child(self._reactor, slot.number, mark, self._memory, self)
+        except OSError as error:
+            self._restart_later(slot, f"cannot be started: {error}")
+            return
+        log.info("started worker {worker} as process {pid}", worker=slot.number, pid=child.pid)
+        child.mailbox.start_reading(self._reactor, partial(self._dialled, child))
+        config = replace(self._config, auth=replace(self._config.auth, sasl_users=self._settings.sasl_users))
+        child.send(Start(config, self._cells[0].state.number, mark))
+
+    def _restart_later(self, slot: _Slot, what: str) -> None:
+        slot.is_new = False
+        slot.restart_count += 1
+        slot.delay_s = min(max(2 * slot.delay_s, RESTART_S_LEAST), RESTART_S_MOST)
+        log.error("worker {worker} {what}; restarting it in {s:g} s", worker=slot.number, what=what, s=slot.delay_s)
+        slot.timer = self._reactor.callLater(slot.delay_s, self._spawn, slot)
+
+    def _look(self) -> None:
+        """Silence is counted in looks: a parent that was paused itself has not read the heartbeats yet."""
+        self.ports.own_load = sum(len(cell.state.admission) for cell in self._cells)
+        self.ports.resume()
+        for child in self._children:
+            child.silent_looks += 1
+            limit_s = HUNG_S if any(child.serves) and self._serves_all(child) else HUNG_WHILE_STARTING_S
+            if child.silent_looks >= limit_s / HEARTBEAT_S and not child.is_killed:
+                log.error("worker {worker} has not responded for {s} s; killing it", worker=child.number, s=limit_s)
+                child.kill()
+        if (settings := self._current_settings()) != self._settings:
+            self._settings = settings
+            for child in self._children:
+                child.send(settings)
+
+    def _current_settings(self) -> Settings:
+        return Settings(dict(self._config.auth.sasl_users), [settings_of(each.state.config) for each in self._cells])
+
+    # ---- what the workers do
+
+    def _dialled(self, child: Child, label: str, ends: list[socket.socket]) -> None:
+        """A worker sends a socket for each connection to the feed of a cell. It needs no secret and no TLS."""
+        acceptor = proxy_acceptor(self._reactor, Config(), self._cells[int(label)].feed)
+        for end in ends:
+            with end:
+                connection = self._reactor.adoptStreamConnection(end.fileno(), end.family, acceptor).protocol
+            connection.host = connection.where = f"worker {child.number}"
+
+    def received(self, child: Child, message: object) -> None:
+        match message:
+            case Heartbeat(serves, reports):
+                for server, report in zip(self._servers, reports, strict=True):
+                    server.clients.reports[child.number] = report
+                if any(serves) and self._serves_all(child):
+                    self._slots[child.number - 1].is_new = False
+                    self.ports.resume()
+                self._waiters.poke()
+            case SurveyAnswer(cell):
+                self._cells[cell].surveys.answered(child, message)
+            case Word(cell, number, word, argument):
+                self._cells[cell].words.ask(word, argument, lambda text: child.send(WordAnswer(number, text)))
+
+    def ended(self, child: Child, how: str) -> None:
+        slot = self._slots[child.number - 1]
+        slot.child = None
+        child.take_back(self.ports.place)
+        for cell in self._cells:
+            cell.words.server.clients.worker_ended(child.number)
+            cell.surveys.forget(child)
+        if not self._is_stopping:
+            if self._reactor.seconds() - child.started_s >= STABLE_S:
+                slot.delay_s = 0.0
+            self._restart_later(slot, how)
+        self._waiters.poke()
+
+    # ---- who gets connections
+
+    def _responsive(self) -> list[Child]:
+        return [child for child in self._children if child.is_responsive]
+
+    def _serves_all(self, child: Child) -> bool:
+        """Whether it serves every cell that its parent does."""
+        return all(serves or not own.has_leader for serves, own in zip(child.serves, self._servers, strict=True))
+
+    @property
+    def _shares(self) -> bool:
+        """Not while ZooKeeper orders the writes: the cutover counts on each member to know all its sessions."""
+        if self._is_stopping or any(cell.availability.follows for cell in self._cells):
+            return False
+        return any(server.has_leader for server in self._servers)
+
+    def _takers(self) -> list[Child]:
+        return list(filter(self._serves_all, self._responsive())) if self._shares else []
+
+    def _awaited_s(self) -> float:
+        """How long the parent could have shared its clients, and has workers that never served. Infinite if none."""
+        if not (any(slot.is_new for slot in self._slots) and self._shares):
+            return math.inf
+        now_s: float = self._reactor.seconds()
+        if self._awaited_since_s is None:
+            self._awaited_since_s = now_s
+        return now_s - self._awaited_since_s
+
+    def _may_accept(self) -> bool:
+        """After a restart all clients come back at once, and would stay with the parent. They can wait a little."""
+        return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, HOLD_S_MOST)
+
+    # ---- what operators are told
+
+    @property
+    def fault(self) -> str:
+        """Why the server is not ready, if its front ends are. Workers count only until they serve or have failed."""
+        if self._is_stopping:
+            return "the workers are stopping"
+        return "the workers are starting" if self._awaited_s() < HUNG_WHILE_STARTING_S else ""
+
+    def _metrics(self, cell: int) -> Iterator[Metric]:
+        yield gauge("workers", len(self._slots), "workers", "Workers that are configured", PARENT)
+        serving = [child for child in self._responsive() if child.serves[cell]]
+        yield gauge("workers_serving", len(serving), "workers", "Workers that serve clients", PARENT)
+        for slot in self._slots:
+            label = {"worker": str(slot.number)}
+            report = self._servers[cell].clients.reports.get(slot.number)
+            connections, packets = (report.connection_count, report.stats.packets_received) if report else (0, 0)
+            yield gauge("worker_connections", connections, "connections", "Open at a worker", PARENT, **label)
+            yield counter("worker_packets_received", packets, "requests", "Received by a worker", PARENT, **label)
+            yield counter("worker_restarts", slot.restart_count, "restarts", "Unplanned exits", PARENT, **label)

@@ -1,0 +1,265 @@
+"""Configuration from a subtree, kept in memory and on disk so that an application starts and runs through an outage."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import random
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, Generic, Self, TypeVar, cast
+
+from kazoo.exceptions import ConnectionLoss
+from kazoo.protocol.paths import normpath
+
+from znoded.recipes import config_file
+from znoded.recipes.connection import Connection, check_client
+from znoded.recipes.errors import ConfigUnavailable
+from znoded.recipes.subtree import Subtree
+from znoded.recipes.watching import watching
+
+T = TypeVar("T")
+Znodes = Mapping[str, bytes]
+
+#: With a saved value, `start` waits no longer than this for a current one.
+SAVED_TIMEOUT_S = 2.0
+#: After a failure, whose end no watch may report.
+RETRY_S = 2.0
+_CLOSE_POLL_S = 0.1
+
+log = logging.getLogger("znoded.recipes")
+
+
+class CachedConfig(Generic[T]):
+    """The last good value of the subtree at `path`. As a context manager it calls `start` and `close`.
+
+    `client` is a KazooClient, which need not be connected yet, or "HOST:PORT,...". `validate` gets the data of the
+    znodes by their paths relative to `path`. It returns the value, or raises to reject it; without it, that mapping is
+    the value. `cache_file` keeps the last accepted mapping. `on_change` is called with each new value, the first too.
+    A change is read after a random time of up to `jitter_s`, so that many processes do not read at once.
+    """
+
+    def __init__(
+        self,
+        client: Any,
+        path: str,
+        *,
+        validate: Callable[[Znodes], T] | None = None,
+        cache_file: str | os.PathLike[str] | None = None,
+        on_change: Callable[[T], object] | None = None,
+        jitter_s: float = 1.0,
+        timeout_s: float = 10.0,
+    ) -> None:
+        check_client(client)
+        if not path.startswith("/"):
+            raise ValueError(f"path is {path!r}; it must start with /")
+        for name, time_s in (("jitter_s", jitter_s), ("timeout_s", timeout_s)):
+            if not 0 <= time_s < math.inf:
+                raise ValueError(f"{name} is {time_s}; it must be a finite number of seconds, 0 or more")
+        self.path: str = normpath(path)  # as Kazoo sends it, and so as its events name it
+        self._client = client
+        self._validate = validate
+        self._file = None if cache_file is None else Path(cache_file).expanduser().absolute()
+        self._on_change = on_change
+        self._jitter_s = jitter_s
+        self._timeout_s = timeout_s
+        self._follower: _Follower[T] | None = None
+
+    @property
+    def value(self) -> T:
+        """The last good value, from memory. Raises ConfigUnavailable before `start`."""
+        if self._follower is None or self._follower.accepted is None:
+            raise ConfigUnavailable(f"no value of {self.path} yet: call start(), or use a with block")
+        return self._follower.accepted[1]
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the value is the cluster's, as far as is known: connected, and no change is unread or rejected."""
+        return self._follower is not None and self._follower.is_current
+
+    @property
+    def error(self) -> Exception | None:
+        """Why the latest read gave no value, such as what `validate` raised; None if it gave one."""
+        return self._follower.error if self._follower else None
+
+    def start(self) -> Self:
+        """Return once there is a value: the cluster's, or else the saved one.
+
+        Raises ConfigUnavailable if there is neither after `timeout_s`.
+        """
+        if self._follower is not None and not self._follower.is_closed:
+            return self
+        validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
+        self._follower = _Follower(Connection(self._client), self.path, validate, self._file, self._on_change)
+        try:
+            self._follower.start(self._timeout_s, self._jitter_s)
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def close(self) -> None:
+        """Stop following the subtree. The value stays."""
+        if self._follower is not None:
+            self._follower.close()
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class _Follower(Generic[T]):
+    """Follows the subtree on a thread of its own, from one `start` to `close`."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        path: str,
+        validate: Callable[[Znodes], T],
+        file: Path | None,
+        on_change: Callable[[T], object] | None,
+    ) -> None:
+        self.accepted: tuple[Znodes, T] | None = None
+        self.error: Exception | None = None
+        self._cluster = connection
+        self._client = client = connection.client
+        self._path = path
+        self._full_path = (client.chroot + path).rstrip("/") or "/"
+        self._validate = validate
+        self._file = file
+        self._on_change = on_change
+        self._watching = watching(client)
+        self._subtree = Subtree(client, path, self._watching.happened, self._result)
+        self._saved: Znodes | None = None
+        self._is_read = False
+        self._has_watches = False
+        self._mutex = client.handler.rlock_object()
+        self._changed, self._closed, self._has_read, self._has_value = (client.handler.event_object() for _ in range(4))
+
+    @property
+    def is_closed(self) -> bool:
+        return bool(self._closed.is_set())
+
+    @property
+    def is_current(self) -> bool:
+        return not self._changed.is_set() and self._is_read and self._client.connected and not self.is_closed
+
+    def start(self, timeout_s: float, jitter_s: float) -> None:
+        saved = self._load()
+        self._client.handler.spawn(self._follow, jitter_s)
+        if saved is not None:
+            self._has_read.wait(min(timeout_s, SAVED_TIMEOUT_S))
+            with self._mutex:
+                if self.accepted is None:
+                    log.warning("%s: starting with the value saved in %s: %s", self._path, self._file, self._cause())
+                    self._publish(*saved)
+        elif not self._has_value.wait(timeout_s) and self.accepted is None:
+            message = f"no value of {self._path} within {timeout_s:g} s, and none is saved: {self._cause()}"
+            raise ConfigUnavailable(message) from self.error
+
+    def close(self) -> None:
+        with self._mutex:  # after which nothing is saved, and `on_change` is not called
+            self._closed.set()
+        self._changed.set()
+        self._cluster.close()
+
+    def _cause(self) -> str:
+        return repr(self.error) if self.error else "no answer from the cluster"
+
+    def _load(self) -> tuple[Znodes, T] | None:
+        if self._file is None:
+            return None
+        try:
+            znodes = MappingProxyType(config_file.load(self._file, self._full_path))
+            value = self._validate(znodes)
+        except Exception as error:
+            if os.path.exists(self._file):
+                log.warning("%s: ignoring %s: %r", self._path, self._file, error)
+            return None
+        self._saved = znodes
+        return znodes, value
+
+    def _follow(self, jitter_s: float) -> None:
+        self._client.add_listener(self._connection_changed)
+        try:
+            with self._watching.listening(self._happened):
+                while not self.is_closed:
+                    self._is_read = False
+                    self._changed.clear()
+                    is_done = not self._client.connected or self._refresh()
+                    if not self.is_closed:
+                        self._changed.wait(None if is_done else RETRY_S)
+                    if self._has_read.is_set() or self._has_value.is_set():  # only `start` is spared the jitter
+                        self._closed.wait(random.uniform(0, jitter_s))
+        finally:
+            self._is_read = False
+            self._client.remove_listener(self._connection_changed)
+
+    def _refresh(self) -> bool:
+        """Read, validate, save and publish. Returns False if that has to be tried again without a change."""
+        if not self._has_watches:
+            self._has_watches = True
+            self._subtree.forget()
+        try:
+            znodes = MappingProxyType(self._subtree.read())
+            known = self.accepted
+            value = known[1] if known and known[0] == znodes else self._validate(znodes)
+        except Exception as error:
+            if repr(error) != repr(self.error) and not self.is_closed:
+                log.warning("%s: keeping the last good value: %r", self._path, error)
+            self.error = error
+            self._has_read.set()
+            return False
+        with self._mutex:
+            if self.is_closed:
+                return True
+            is_saved = self._save(znodes)
+            self.error = None
+            self._publish(znodes, value, is_read=True)
+        self._has_read.set()
+        return is_saved
+
+    def _save(self, znodes: Znodes) -> bool:
+        if self._file is None or znodes == self._saved:
+            return True
+        try:
+            config_file.save(self._file, self._full_path, znodes)
+        except OSError as error:
+            if self.accepted is None or self.accepted[0] != znodes:
+                log.warning("%s: cannot save the value in %s: %s", self._path, self._file, error)
+            return False
+        self._saved = znodes
+        return True
+
+    def _publish(self, znodes: Znodes, value: T, is_read: bool = False) -> None:
+        is_new = self.accepted is None or self.accepted[0] != znodes
+        if is_new:
+            self.accepted = znodes, value
+        self._is_read = is_read
+        if is_new and self._on_change is not None:
+            try:
+                self._on_change(value)
+            except Exception:
+                log.exception("on_change failed for %s", self._path)
+        self._has_value.set()
+
+    def _result(self, answer: Any) -> Any:
+        """Kazoo keeps a request until it is connected again, which `close` must not wait for."""
+        while not answer.ready():
+            if self.is_closed:
+                raise ConnectionLoss
+            answer.wait(_CLOSE_POLL_S)
+        return answer.get()
+
+    def _happened(self, event: Any) -> None:
+        """On one of Kazoo's threads, for the watches of all recipes of this client."""
+        if event.path is not None and f"{event.path}/".startswith(f"{self._path.rstrip('/')}/"):
+            self._changed.set()
+
+    def _connection_changed(self, _state: Any) -> None:
+        self._has_watches = False
+        self._changed.set()

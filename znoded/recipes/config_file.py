@@ -1,0 +1,62 @@
+"""The file in which a CachedConfig keeps its last good value. It is JSON, so reading it runs no code."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import os
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from znoded.recipes.subtree import MAX_BYTES
+
+FORMAT = 1
+MAX_FILE_BYTES = 4 * MAX_BYTES
+
+
+def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
+    """Replace the file atomically and durably with one that only its owner can read. Raises OSError."""
+    encoded = {name: base64.b64encode(data).decode() for name, data in znodes.items()}
+    content = {"format": FORMAT, "path": path, "znodes": encoded, "sha256": _checksum(encoded)}
+    file.parent.mkdir(0o700, parents=True, exist_ok=True)
+    descriptor, temporary = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
+    try:
+        with open(descriptor, "w") as stream:
+            json.dump(content, stream)
+            stream.flush()
+            os.fsync(descriptor)
+        os.replace(temporary, file)
+    finally:
+        with suppress(FileNotFoundError):
+            os.unlink(temporary)
+    directory = os.open(file.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
+
+
+def load(file: Path, path: str) -> dict[str, bytes]:
+    """What was saved for `path`. Raises OSError and ValueError."""
+    with file.open("rb") as stream:
+        if os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
+            raise ValueError("it belongs to another user")
+        text = stream.read(MAX_FILE_BYTES)
+    try:
+        content = json.loads(text)
+        is_whole = content["format"] == FORMAT and content["sha256"] == _checksum(content["znodes"])
+        saved_path = content["path"]
+    except (ValueError, LookupError, TypeError, RecursionError):
+        is_whole = False
+    if not is_whole:
+        raise ValueError("it is corrupt, or not a file of this version of CachedConfig")
+    if saved_path != path:
+        raise ValueError(f"it was saved for {saved_path}")
+    return {name: base64.b64decode(data) for name, data in content["znodes"].items()}
+
+
+def _checksum(encoded: Mapping[str, str]) -> str:
+    return hashlib.sha256(json.dumps(encoded, sort_keys=True).encode()).hexdigest()

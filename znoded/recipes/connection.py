@@ -1,0 +1,81 @@
+"""The client of a recipe: the application's KazooClient, or one that the recipe opens from `"host:port"`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException
+from kazoo.hosts import collect_hosts
+
+CONNECT_TIMEOUT_S = 15.0
+CLOSE_TIMEOUT_S = 5.0
+_POLL_S = 0.005
+_RETRY = {"max_tries": -1, "delay": 0.05, "max_delay": 1.0}
+
+
+def check_client(client: Any) -> None:
+    """Raises ValueError for a string that is no list of hosts, and TypeError for hosts in another form."""
+    if isinstance(client, list | tuple | bytes):
+        raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
+    if not isinstance(client, str):
+        return
+    try:
+        if "://" in client:
+            raise ValueError("it is a URL")
+        for host, _ in collect_hosts(client)[0]:
+            host.encode("idna")
+    except ValueError as error:
+        raise ValueError(f"{client!r}: expected HOST:PORT[,HOST:PORT...][/CHROOT] ({error})") from None
+
+
+class Connection:
+    """`client` is the given KazooClient, or for a string a new one that is connecting. Only a new one is closed."""
+
+    def __init__(self, client: Any) -> None:
+        self._hosts = client if isinstance(client, str) else None
+        self.client: Any = client
+        if self._hosts is not None:
+            self.client = KazooClient(self._hosts, connection_retry=_RETRY)
+            self.client.start_async()
+        self._closing = self.client.handler.lock_object()
+        self._is_closed = self.client.handler.event_object()
+
+    def wait(self, check: Callable[[], None] = lambda: None) -> None:
+        """Wait for a new client's first connection, until `check` raises. Raises ConnectionError."""
+        deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
+        while self._hosts is not None and not self.client.connected:
+            check()
+            time.sleep(_POLL_S)
+            if time.monotonic() >= deadline_s:
+                raise ConnectionError(f"cannot connect to {self._hosts} within {CONNECT_TIMEOUT_S:g} s")
+
+    def close(self) -> None:
+        """End a new client's session. Without a connection this does not wait: the session then expires."""
+        if self._hosts is None:
+            return
+        timeout_s = CLOSE_TIMEOUT_S if self.client.connected else 0.0
+        if self._closing.acquire(blocking=False):
+            self.client.handler.spawn(self._close)
+        self._is_closed.wait(timeout_s)
+
+    def _close(self) -> None:
+        with suppress(OSError, KazooException):
+            self.client.stop()
+        with suppress(OSError, KazooException):
+            self.client.close()
+        self._is_closed.set()
+
+
+@contextmanager
+def connected(client: Any) -> Iterator[Any]:
+    """A KazooClient for the block. Raises ConnectionError."""
+    connection = Connection(client)
+    try:
+        connection.wait()
+        yield connection.client
+    finally:
+        connection.close()

@@ -1,0 +1,59 @@
+"""Gets findings of a diverged state into the replicated alarms, and shows both to the operator."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from znoded.feature_level import Level
+from znoded.net.reactor_types import Reactor
+from znoded.net.wall_clock import wall_ms
+from znoded.server.backend import Backend
+from znoded.tree import alarms
+from znoded.tree.alarms import ALARMS_LIMIT, SUBJECT_BYTES_LIMIT, Alarm
+from znoded.tree.tree import Tree
+
+RETRY_S = 1.0
+
+
+class Alarms:
+    """A finding stays in this process until the tree has it: a cluster below feature level 4 cannot store it."""
+
+    def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
+        self._reactor = reactor
+        self._backend = backend
+        self._tree = tree
+        self._unstored: dict[bytes, Alarm] = {}
+        self._retry: Any = None
+
+    @property
+    def raised(self) -> list[Alarm]:
+        return sorted({**self._unstored, **self._tree.alarms}.values())
+
+    def found(self, subject: str, log_index: int) -> None:
+        """The state of `subject` differed from the cluster's at this index."""
+        key = subject.encode(errors="replace")[:SUBJECT_BYTES_LIMIT]
+        if key not in self._unstored and len(self._unstored) < ALARMS_LIMIT and alarms.is_new(self._tree, key):
+            self._unstored[key] = Alarm(key, log_index, wall_ms())
+            self._store()
+
+    def clear(self, seen: list[Alarm]) -> bool:
+        """Begin to clear these; they leave `raised` when that is applied. False if the log takes nothing now."""
+        if self._tree.alarms and not self._backend.propose([alarms.clear_command(wall_ms(), seen)]):
+            return False
+        for alarm in seen:
+            self._unstored.pop(alarm.subject, None)
+        return True
+
+    def stop(self) -> None:
+        if self._retry is not None and self._retry.active():
+            self._retry.cancel()
+
+    def _store(self) -> None:
+        """A proposal can be lost, as when a proxy loads a snapshot."""
+        self.stop()
+        self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
+        if not self._unstored:
+            return
+        self._retry = self._reactor.callLater(RETRY_S, self._store)
+        if self._tree.level >= Level.SAFETY and self._backend.reaches_leader:
+            self._backend.propose(list(map(alarms.raise_command, self._unstored.values())))

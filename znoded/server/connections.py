@@ -1,0 +1,86 @@
+"""The `Host` of client connections: lets each one in, and cleans up after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.config import Config, Limits
+from znoded.server.availability import Availability
+from znoded.server.connection import ClientConnection, Received
+from znoded.server.delivery import Delivery
+from znoded.server.expiry_log import ExpiryLog
+from znoded.server.flusher import Flusher
+from znoded.server.handshake import Handshake
+from znoded.server.limiter import Limiter
+from znoded.server.pipeline import Pipeline
+from znoded.server.state import ServerState
+
+
+class Connections:
+    """All that a connection knows of its front end."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        flusher: Flusher,
+        expiry_log: ExpiryLog,
+        handshake: Handshake,
+        pipeline: Pipeline,
+        delivery: Delivery,
+        serve_read: Callable[[Received], None],
+        serve_polled: Callable[[Received], None],
+    ) -> None:
+        """`serve_read` gets what a transport has read by itself, and `serve_polled` what the poller has read."""
+        self._state = state
+        self._availability = availability
+        self._expiry_log = expiry_log
+        self._handshake = handshake
+        self._delivery = delivery
+        self.stats = state.stats
+        self.admission = state.admission
+        self.flusher = flusher
+        self.pipeline = pipeline
+        self.serve_read = serve_read
+        self.serve_polled = serve_polled
+        self.is_over_outstanding_limit = limiter.is_over_outstanding_limit
+        self.cut_off = limiter.cut_off
+
+    @property
+    def config(self) -> Config:
+        return self._state.config
+
+    @property
+    def limits(self) -> Limits:
+        return self._state.limits
+
+    @property
+    def serving(self) -> bool:
+        return self._availability.serving
+
+    def monotonic_ms(self) -> int:
+        return self._state.monotonic_ms()
+
+    def connection_made(self, connection: ClientConnection) -> None:
+        """A client connected."""
+        connection.route_sync(self._availability.follows)
+        refusal = self.admission.enter(connection, self._handshake.new_sessions.displace)
+        if refusal is not None:
+            self.cut_off(connection, f"refused: {refusal}")
+
+    def connection_lost(self, connection: ClientConnection) -> None:
+        """A client's connection is gone. Its session goes on until its timeout."""
+        self._expiry_log.report([connection.live])
+        if self._delivery.auditor is not None:
+            self._delivery.auditor.connection_lost(connection)
+        self.admission.leave(connection)
+        self._handshake.forget(connection)
+        self._state.watches.drop(connection)
+        if self.flusher.lagging.get(connection.session_id) is connection:
+            del self.flusher.lagging[connection.session_id]
+        live = connection.live
+        if live is not None and live.connection is connection:
+            live.connection = None
+        elif live is not None and live.former is connection:
+            live.former = None

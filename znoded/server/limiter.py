@@ -1,0 +1,127 @@
+"""Enforces the limits on a client's requests, and counts and logs every limit that a client reaches."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+
+from twisted.logger import Logger
+
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import ClientConnection, State
+from znoded.server.state import ServerState
+
+log = Logger()
+
+#: During a reconnect storm, `limits.outstanding` and `limits.outstanding_bytes` are at most these.
+STORM_OUTSTANDING = 1000
+STORM_OUTSTANDING_BYTES = 4 << 20
+
+
+class Limiter:
+    """The limits of one front end, each by its key in `[limits]`."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        backend: Backend,
+        quota_allows: Callable[[Iterable[bytes], bool], bool],
+    ) -> None:
+        """`quota_allows(paths, are_restored)` is whether the tenants' quotas allow watches on these paths."""
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._quota_allows = quota_allows
+        #: How often each limit was hit.
+        self.hits: Counter[str] = Counter()
+        self._throttled: dict[str, str] = {}  # since the last report: the limit, and an address that it stopped
+
+    def is_over_outstanding_limit(self, connection: ClientConnection) -> bool:
+        """Whether so many requests of a connection wait that it must not be read from for now.
+
+        The limits for all connections stop only those that have at least their equal share waiting.
+        """
+        limits = self._state.limits
+        pending, pending_bytes = len(connection.pending or ()), connection.waiting_bytes
+        if pending >= limits.outstanding_per_connection:
+            limit = "outstanding_per_connection"
+        elif pending_bytes >= limits.outstanding_bytes_per_connection:
+            limit = "outstanding_bytes_per_connection"
+        elif self._backend.outstanding >= limits.outstanding and pending >= self.share_of_writes()[0]:
+            limit = "outstanding"
+        elif self._backend.outstanding_bytes >= limits.outstanding_bytes and pending_bytes >= self.share_of_writes()[1]:
+            limit = "outstanding_bytes"
+        else:
+            return self._availability.has_storm and self._is_over_storm_limit(pending, pending_bytes)
+        self._throttled[limit] = connection.host
+        return True
+
+    def _is_over_storm_limit(self, pending: int, pending_bytes: int) -> bool:
+        (room, room_bytes), (share, share_bytes) = self.room_for_writes(), self.share_of_writes()
+        return (room <= 0 and pending >= share) or (room_bytes <= 0 and pending_bytes >= share_bytes)
+
+    def _write_limits(self) -> tuple[int, int]:
+        most, most_bytes = self._state.limits.outstanding, self._state.limits.outstanding_bytes
+        if self._availability.has_storm:
+            return min(most, STORM_OUTSTANDING), min(most_bytes, STORM_OUTSTANDING_BYTES)
+        return most, most_bytes
+
+    def room_for_writes(self) -> tuple[int, int]:
+        """How many writes, and how many bytes of them, all connections together may send before they have to wait."""
+        most, most_bytes = self._write_limits()
+        return most - self._backend.outstanding, most_bytes - self._backend.outstanding_bytes
+
+    def share_of_writes(self) -> tuple[int, int]:
+        """How many requests, and how many bytes of them, one connection may have waiting when there is no room."""
+        connections = max(1, len(self._state.admission))
+        most, most_bytes = self._write_limits()
+        return most // connections, most_bytes // connections
+
+    def has_room_for_watch(self, connection: ClientConnection, path: bytes) -> bool:
+        """Whether no tenant's role or quota and no limit can refuse this watch. It counts and logs nothing."""
+        limits, watches = self._state.limits, self._state.watches
+        return (
+            self._state.tree.tenants is None
+            and watches.count_of(connection) < limits.watches_per_session
+            and watches.bytes_of(connection) + len(path) <= limits.watch_bytes_per_session
+        )
+
+    def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
+        """Whether a connection may watch these paths too. One that it watches already costs nothing."""
+        limits, watches = self._state.limits, self._state.watches
+        added = watches.unwatched(paths, connection)
+        if watches.count_of(connection) + len(added) > limits.watches_per_session:
+            limit = "watches_per_session"
+        elif watches.bytes_of(connection) + sum(map(len, added)) > limits.watch_bytes_per_session:
+            limit = "watch_bytes_per_session"
+        else:
+            return self._state.tree.tenants is None or self._quota_allows(added, are_restored)
+        self.hit(limit, connection.host, "a watch is refused")
+        return False
+
+    def hit(self, limit: str, host: str, effect: str, count: int = 1) -> None:
+        """Count that a client reached the limit with this key, and log it, rate-limited for each limit."""
+        self.hits[limit] += count
+        if self._state.complaints.allows(limit):
+            log.warn("limits.{limit} reached by {host}: {effect}", limit=limit, host=host, effect=effect)
+
+    def report(self) -> None:
+        """Once a second: the limits that are hit too often to report each time, and those of the tree."""
+        throttled, self._throttled = self._throttled, {}
+        for limit, host in throttled.items():
+            self.hit(limit, host, "its requests are read more slowly")
+        tree = self._state.tree
+        refusals = tree.refusals + Counter(keyspace_bytes=tree.keyspace_refusals)
+        for limit, count in refusals.items():
+            if count > self.hits[limit]:
+                self.hit(limit, "a client", "writes are refused", count - self.hits[limit])
+
+    def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None:
+        """Close a connection that broke a rule, or met the limit with this key."""
+        if connection.state is not State.ENDED:
+            if limit:
+                self.hits[limit] += 1
+            self._state.complaints.add(connection.host, connection.port, why)
+            connection.abort()

@@ -1,0 +1,141 @@
+"""The metrics of any front end, member or proxy. Each collector takes the parts that it reads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import fields
+from typing import Any
+
+from znoded.config import Limits
+from znoded.config.fields import OnProxy, declared_as
+from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
+from znoded.net.batch_policy import BatchPolicy
+from znoded.server.admission import Admission
+from znoded.server.alarms import Alarms
+from znoded.server.handshake import Handshake
+from znoded.server.leases import Leases
+from znoded.server.read_coalescing import ReadCoalescer
+from znoded.server.read_gate import ReadGate
+from znoded.server.resumes import Resumes
+from znoded.server.sessions import SessionTracker
+from znoded.status.server_status import node_count
+from znoded.status.stats import ServerStats
+from znoded.tree.keyspace import NO_LIMIT
+from znoded.tree.tree import Tree
+from znoded.watches.table import Watches
+
+#: The Stat and the length of the data, which do not count as data.
+NODE_OVERHEAD_BYTES = 72
+#: How many times as long as counting took a count is good for.
+COUNT_GOOD_FOR = 100
+#: The keys of `[limits]` that a client can run into. A session timeout out of range is negotiated, not refused.
+COUNTED_LIMITS = tuple(each.name for each in fields(Limits) if not each.name.startswith("session_timeout_"))
+#: The tree enforces these, so the parent counts the hits of all clients when it applies their writes.
+TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED))
+
+
+def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metric]:
+    """Watches and logins."""
+    yield gauge("watch_count", watches.data_count + watches.children_count, "watches", "Data and child watches", SUM)
+    yield durations("watch_delivery_delay_seconds", stats.watch_delays, "From a write to its notifications", SUM)
+    yield counter("auth_failed_count", stats.auth_failures, "requests", "Failed auth requests and SASL exchanges", SUM)
+    checks, text = stats.ensemble_checks, "Auth requests of the scheme ensemble"
+    yield counter("ensemble_auth_success", checks["success"], "requests", text, SUM)
+    yield counter("ensemble_auth_skip", checks["skip"], "requests", text, SUM)
+    yield counter("ensemble_auth_fail", checks["fail"], "requests", text, SUM)
+
+
+def connection_metrics(admission: Admission, limit_hits: Mapping[str, int]) -> Iterator[Metric]:
+    """Connections, and the limits that clients reached."""
+    yield gauge("num_alive_connections", len(admission), "connections", "Open client connections", SUM)
+    yield gauge("connection_drop_probability", 0.0, "", "Always 0: connections are not dropped at random", PARENT)
+    yield counter("connection_rejected", admission.rejected, "connections", "Refused by a limit", SUM)
+    yield counter("sessionless_connections_expired", admission.overstayed_count, "connections", "No handshake", SUM)
+    hits = {**limit_hits, **admission.rejected_by}
+    for limit in COUNTED_LIMITS:
+        workers = PARENT if limit in TREE_LIMITS else SUM
+        yield counter("limit_hits", hits.get(limit, 0), "hits", "A client reached a limit", workers, limit=limit)
+
+
+def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric]:
+    """Clients on their way to a session."""
+    yield counter("connection_request_count", handshake.request_count, "requests", "Connect requests", SUM)
+    yield counter("connection_revalidate_count", handshake.revalidate_count, "requests", "Session resumptions", SUM)
+    text = "Refused because the client saw a higher zxid"
+    yield counter("connection_refused_zxid_ahead", handshake.zxid_ahead_count, "connections", text, SUM)
+    yield gauge("resumes_waiting", len(resumes), "connections", "Clients that wait for a session that they had", SUM)
+    # A storm reaches every process, and would count once for each.
+    yield counter("reconnect_storms", resumes.storm_count, "storms", "Very many clients resumed at once", PARENT)
+    queue = handshake.new_sessions
+    yield gauge("new_sessions_waiting", len(queue), "connections", "Clients in the queue for a new session", SUM)
+    yield counter("new_sessions_delayed", queue.delayed_count, "connections", "Clients that joined that queue", SUM)
+
+
+def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric]:
+    """Live sessions, and how they end."""
+    yield gauge("global_sessions", len(sessions), "sessions", "Live sessions of the whole cluster", PARENT)
+    yield gauge("local_sessions", 0, "", "Always 0: there are no local sessions", PARENT)
+    yield counter("session_leases_lapsed", leases.lapsed_count, "connections", "Closed for a lapsed lease", SUM)
+    yield counter("stale_sessions_expired", sessions.expired_count, "sessions", "Expired by this member", PARENT)
+
+
+def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: BatchPolicy | None) -> Iterator[Metric]:
+    """The delays that make batches larger."""
+    yield batch_delay("read", gate.delay.total_s if gate else 0.0)
+    yield batch_delay("poll", coalescer.rested_s)
+    is_on = policy is not None and policy.is_on
+    yield gauge("sched_batch", int(is_on), "", "1 while the process has switched to SCHED_BATCH", PARENT)
+
+
+def batch_delay(kind: str, total_s: float) -> Metric:
+    """The time spent in one batching delay."""
+    return counter(
+        "batch_delay_seconds", total_s, "seconds", "Time spent waiting for larger batches", PARENT, kind=kind
+    )
+
+
+def digest_metrics(index: int, value: int) -> Iterator[Metric]:
+    """Prometheus' floats cannot hold all of a digest."""
+    yield gauge("state_digest", value % (1 << 48), "", "Low 48 bits of the latest digest of the state", PARENT)
+    yield gauge("state_digest_index", index, "", "The log index of that digest", PARENT)
+
+
+def alarm_metrics(alarms: Alarms) -> Iterator[Metric]:
+    """Those that no operator has cleared."""
+    yield gauge("divergence_alarms", len(alarms.raised), "alarms", "Processes found with a different state", PARENT)
+
+
+class TreeMetrics:
+    """The size of the tree and of its history."""
+
+    def __init__(self, tree: Tree, monotonic_ms: Callable[[], int]) -> None:
+        self._tree = tree
+        self._monotonic_ms = monotonic_ms
+        self._data_bytes = 0
+        self._data_bytes_good_until_ms = 0
+
+    def collect(self) -> Iterator[Metric]:
+        tree = self._tree
+        yield gauge("znode_count", node_count(tree), "znodes", "With the root counted twice, as in ZooKeeper", PARENT)
+        ephemerals = sum(len(session.ephemerals or ()) for session in tree.sessions.values())
+        yield gauge("ephemerals_count", ephemerals, "znodes", "Ephemeral znodes", PARENT)
+        yield gauge("approximate_data_size", self.data_bytes, "bytes", "Size of all paths and data", PARENT)
+        limit_bytes = 0 if tree.keyspace_limit_bytes == NO_LIMIT else tree.keyspace_limit_bytes
+        yield gauge("keyspace_bytes", tree.keyspace_bytes, "bytes", "Size of the tree, as its limit counts it", PARENT)
+        yield gauge("keyspace_limit_bytes", limit_bytes, "bytes", "limits.keyspace_bytes in force; 0 for none", PARENT)
+        yield counter("keyspace_refusals", tree.keyspace_refusals, "writes", "Refused for that limit", PARENT)
+        yield gauge("feature_level", int(tree.level), "", "The feature level of the cluster", PARENT)
+        yield gauge("history_bytes", tree.history.size_bytes, "bytes", "Size of the history", PARENT)
+        yield gauge("history_oldest_revision", tree.history.oldest, "revision", "The oldest that can be read", PARENT)
+
+    @property
+    def data_bytes(self) -> int:
+        """Anyone may ask for it as often as they like: the longer it takes to count, the longer the count is good."""
+        began_ms = self._monotonic_ms()
+        if began_ms >= self._data_bytes_good_until_ms:
+            nodes = self._tree.nodes
+            sizes_bytes = sum(map(len, nodes)) + sum(map(len, nodes.values()))
+            self._data_bytes = sizes_bytes - NODE_OVERHEAD_BYTES * len(nodes)
+            took_ms = self._monotonic_ms() - began_ms
+            self._data_bytes_good_until_ms = began_ms + COUNT_GOOD_FOR * took_ms
+        return self._data_bytes

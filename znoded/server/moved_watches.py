@@ -1,0 +1,64 @@
+"""Watches on a tenant that has moved between clusters: which ones end their session, and which events they missed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from znoded.jute.ops import EventType
+from znoded.net.wall_clock import wall_ms
+from znoded.server.backend import Backend
+from znoded.server.connection import ClientConnection
+from znoded.tree.acl import Identities
+from znoded.tree.moves.commands import end_sessions
+from znoded.tree.moves.state import Phase, is_above_tenants, roots_of, tenant_of
+from znoded.tree.pulse import paced
+from znoded.tree.tree import Tree
+from znoded.watches.catch_up import NO_ZXID, Missed
+
+_CREATED = int(EventType.NODE_CREATED)
+
+
+def end_clients(backend: Backend, connections: Collection[ClientConnection]) -> None:
+    """Close these connections and end their sessions."""
+    for connection in connections:
+        if not connection.has_ended:
+            connection.abort()
+    if connections:
+        backend.propose(end_sessions(wall_ms(), sorted(connection.session_id for connection in connections)))
+
+
+def has_left(tree: Tree, path: bytes, seen_zxid: int) -> bool:
+    """Whether a watch that is restored after a reconnect is in a tenant that left after its client saw this zxid."""
+    placement = tree.moves.at(path)
+    return placement.has_left or 0 < seen_zxid < placement.left_zxid
+
+
+def missed_arrivals(
+    tree: Tree, seen_zxid: int, persistent: Collection[bytes], recursive: Collection[bytes], identities: Identities
+) -> list[Missed]:
+    """The creations, for persistent watches, of the tenants that arrived after this zxid. The history lacks them."""
+    arrived = {
+        name
+        for name, placement in tree.moves.by_name.items()
+        if placement.phase in (Phase.SETTLED, Phase.FROZEN) and seen_zxid < placement.history_zxid
+    }
+    if not arrived:
+        return []
+    tops = {path for path in recursive if tenant_of(path) in arrived}
+    for above in filter(is_above_tenants, recursive):
+        tops.update(root for name in arrived for root in roots_of(name) if root.startswith(above))
+    paths = dict.fromkeys(_subtrees(tree, tops))
+    paths |= dict.fromkeys(path for path in persistent if tenant_of(path) in arrived and path in tree.nodes)
+    readable = (path for path in paced(paths, tree.pulse) if tree.may_read(path, tree.acls.get(path), identities))
+    return [Missed(NO_ZXID, _CREATED, path) for path in readable]
+
+
+def _subtrees(tree: Tree, tops: set[bytes]) -> Iterator[bytes]:
+    """Each znode once, parents first."""
+    for top in sorted(filter(tree.nodes.__contains__, tops)):
+        waiting = [top]
+        while waiting:
+            tree.pulse()
+            path = waiting.pop()
+            yield path
+            waiting += (child for child in tree.children.get(path, ()) if child not in tops)

@@ -1,0 +1,102 @@
+"""The data that the parts of one front end share: configuration, tree, sessions, watches and connections."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from znoded.config import Config
+from znoded.net.rate_limited_log import ClientLog
+from znoded.net.wall_clock import wall_ms
+from znoded.server.admission import Admission, Occupancy
+from znoded.server.connection import ClientConnection
+from znoded.server.sessions import SessionTracker
+from znoded.status.stats import ServerStats
+from znoded.tree.options import TreeOptions
+from znoded.tree.pulse import no_pulse
+from znoded.tree.reconfig import CONFIG
+from znoded.tree.sessions import AT_A_PROXY, SESSION_NUMBER_BITS, as_long
+from znoded.tree.tree import Tree
+from znoded.watches.table import Watches
+
+
+def tree_options(config: Config) -> TreeOptions:
+    """The part of the configuration that decides what commands do."""
+    return TreeOptions(
+        ttl_nodes=config.tree.ttl_nodes,
+        enforce_quota=config.tree.enforce_quota,
+        reconfig=config.tree.reconfig,
+        history_bytes=config.history.bytes,
+        history_retention_ms=config.history.retention_ms,
+        children_bytes=config.limits.children_bytes,
+        acl_entries=config.limits.acl_entries,
+        keyspace_bytes=config.limits.keyspace_bytes,
+        sasl_ids=config.auth.has_sasl,
+        x509_ids=config.knows_x509,
+    )
+
+
+class ServerState:
+    """Data only: it proposes nothing, runs no timer and calls no other part."""
+
+    def __init__(
+        self,
+        config: Config,
+        read_stored: Callable[[bytes, bytes, slice], bytes | None],
+        *,
+        pulse: Callable[[], None] = no_pulse,
+        shows_members: bool = True,
+        is_worker: bool = False,
+        cell_name: str = "",
+        occupancy: Occupancy | None = None,
+    ) -> None:
+        """`read_stored` is the back end's. `pulse` is called during long work, so that heartbeats are sent meanwhile.
+
+        `occupancy` is given where the cells of a proxy share the limits on connections.
+        """
+        #: A proxy replaces both when it inherits settings.
+        self.config, self.limits = config, config.limits
+        #: Whether it is a part of another process' server, which then logs what concerns the whole.
+        self.is_worker = is_worker
+        #: Where its operator token is. A member and its workers show the members and have one; a proxy does neither.
+        self.token_dir = config.data_dir if shows_members else None
+        #: Which cell it serves, where a proxy has several.
+        self.cell_name = cell_name
+        #: Whose connections they are, in the attach of each.
+        self.number = AT_A_PROXY if config.is_proxy else config.member
+        self.tree = Tree(tree_options(config), pulse, read_stored)
+        self.watches: Watches[ClientConnection] = Watches(pulse)
+        if not shows_members:
+            self.tree.shown_config = self.tree.nodes[CONFIG]
+        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms())
+        self.admission = Admission(config.limits, occupancy)
+        self.stats = ServerStats()
+        self.complaints = ClientLog(self.monotonic_ms)
+        #: How many connections the native API may have.
+        self.api_connections = config.limits.api_connections
+        #: How often a proxy has inherited other `auth` settings. What was let in before has to log in again.
+        self.access_changes = 0
+        #: How often its tree was found to differ from the cluster's. What was read before has to be read again.
+        self.divergences = 0
+        self._last_session_number = 0
+
+    @staticmethod
+    def monotonic_ms() -> int:
+        """The clock that sessions live by, in ms from an arbitrary start."""
+        return time.monotonic_ns() // 1_000_000
+
+    @property
+    def zxid(self) -> int:
+        """The zxid of the last change applied here."""
+        return self.tree.zxid
+
+    def next_session_id(self) -> int:
+        """A session id never used before: the member's number, 40 bits of the clock, 16 to count (protocol 1.6).
+
+        The clock alone would not do: set back over a restart, it would give the id of a session that ended, and its
+        password with it, to another client.
+        """
+        by_clock = (wall_ms() & (1 << 40) - 1) << 16
+        last = self.tree.session_numbers.get(self.number, 0)
+        self._last_session_number = max(self._last_session_number, last, by_clock - 1) + 1
+        return as_long(self.number << SESSION_NUMBER_BITS | self._last_session_number)

@@ -1,0 +1,37 @@
+"""Sessions that have no connection: those of the native API, which each request keeps alive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.server.expiry_log import ExpiryLog
+from znoded.server.handshake import Handshake
+from znoded.server.leases import Leases
+from znoded.server.sessions import LiveSession
+from znoded.server.state import ServerState
+
+
+class UnconnectedSessions:
+    """Opens them, and reports them to the leader."""
+
+    def __init__(self, state: ServerState, handshake: Handshake, leases: Leases, expiry_log: ExpiryLog) -> None:
+        self._state = state
+        self._handshake = handshake
+        self._leases = leases
+        self._expiry_log = expiry_log
+
+    def open(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
+        """Propose one; see `OpenSession`."""
+        return self._handshake.open_unconnected(timeout_ms, assigned)
+
+    def opened(self, session_id: int, address: str) -> None:
+        """Its client has this address, which the log of an expiry shows."""
+        if (live := self._state.sessions.get(session_id)) is not None:
+            self._expiry_log.connected(live, address)
+            self._expiry_log.report([live])
+
+    def heard(self, live: LiveSession) -> None:
+        """A request has kept it alive."""
+        self._state.sessions.touch(live, self._state.monotonic_ms())
+        self._leases.report()
+        self._expiry_log.report([live])

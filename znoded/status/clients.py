@@ -1,0 +1,216 @@
+"""The clients of a server: those of this process and, if it has workers, those that they report."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import chain
+from typing import Any
+
+from twisted.internet.interfaces import ISSLTransport
+
+from znoded.metrics.histogram import Histogram
+from znoded.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, counter, durations, gauge
+from znoded.status.server_view import ConnectionsView, ConnectionView
+from znoded.status.stats import RequestStats, ServerStats
+from znoded.status.worker_report import (
+    CONNECTION_WORDS,
+    MAX_COMPARED_PATHS,
+    PATH_WORDS,
+    WATCH_WORDS,
+    ConnectionRow,
+    Lists,
+    LiveRow,
+    Report,
+    Watcher,
+)
+from znoded.watches.table import Watches
+
+
+class Clients:
+    """`sources` have the metrics that each process counts for its own clients. Only these can be declared as `SUM`.
+
+    Workers count with their last `reports`. Their connections and watches are listed only while `lists` is set.
+    """
+
+    def __init__(
+        self, connections: ConnectionsView, stats: ServerStats, watches: Watches[Any], sources: Sequence[MetricSource]
+    ) -> None:
+        self._connections = connections
+        self._stats = stats
+        self._watches = watches
+        self._sources = sources
+        #: By the number of the worker.
+        self.reports: dict[int, Report] = {}
+        self.lists: list[Lists] = []
+        self._ended_stats = RequestStats()
+        self._ended_metrics: dict[object, Metric] = {}
+
+    @property
+    def stats(self) -> RequestStats:
+        return _PooledStats([self._stats, self._ended_stats, *(each.stats for each in self.reports.values())])
+
+    @property
+    def watches(self) -> AllWatches:
+        return AllWatches(self._watches, self.reports.values(), self.lists)
+
+    def connections(self) -> Collection[ConnectionView]:
+        """Every open connection."""
+        count = sum(report.connection_count for report in self.reports.values())
+        return _AllConnections(self._connections, count, self.lists)
+
+    def is_secure(self, connection: Any) -> bool:
+        """Whether one of `connections` uses TLS."""
+        if isinstance(connection, ConnectionRow):
+            return connection.is_secure
+        return bool(ISSLTransport.providedBy(connection.transport))
+
+    def reset_connection_stats(self) -> None:
+        """Zero the packet counts and latencies of this process' connections."""
+        for connection in self._connections:
+            connection.stats.reset()
+
+    # ---- metrics
+
+    def metrics(self) -> Iterator[Metric]:
+        """Of all the processes, each as it is declared."""
+        stats = self.stats
+        yield gauge("avg_latency", stats.latency_avg_ms, "ms", "Mean request latency", POOLED)
+        yield gauge("max_latency", int(stats.latency_max_ms), "ms", "Highest request latency", POOLED)
+        yield gauge("min_latency", int(stats.latency_min_ms), "ms", "Lowest request latency", POOLED)
+        yield counter("packets_received", stats.packets_received, "packets", "Requests received", POOLED)
+        yield counter("packets_sent", stats.packets_sent, "packets", "Replies and events sent", POOLED)
+        yield from self._with_workers(self._own_metrics())
+
+    def histograms(self) -> dict[str, Histogram]:
+        """The latencies that the web page draws."""
+        latencies = self._with_workers(self._latencies())
+        return {f"{each.labels['kind']}s": each.value for each in latencies if isinstance(each.value, Histogram)}
+
+    def _latencies(self) -> Iterator[Metric]:
+        text = "From a request's arrival to its answer"
+        yield durations("request_duration_seconds", self._stats.reads, text, SUM, "readlatency", kind="read")
+        yield durations("request_duration_seconds", self._stats.writes, text, SUM, "updatelatency", kind="write")
+
+    def _own_metrics(self) -> Iterator[Metric]:
+        yield from self._latencies()
+        for source in self._sources:
+            yield from source()
+
+    def _with_workers(self, metrics: Iterable[Metric]) -> Iterator[Metric]:
+        totals = dict(self._ended_metrics)
+        for report in self.reports.values():
+            _add(totals, report.metrics)
+        return (metric + totals[metric.series] if metric.series in totals else metric for metric in metrics)
+
+    # ---- between a worker and its parent
+
+    def worker_ended(self, number: int) -> None:
+        """What it had counted stays in the totals, which must never fall."""
+        if (report := self.reports.pop(number, None)) is not None:
+            self._ended_stats.add(report.stats)
+            _add(self._ended_metrics, (each for each in report.metrics if each.kind is not Kind.GAUGE))
+
+    def report(self, words: Collection[bytes] = ()) -> Report:
+        """At a worker: its counts, and the lists that these words need. It shares live objects: send it at once."""
+        stats = RequestStats()
+        stats.add(self._stats)
+        summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
+        counts = len(self._connections), self._watches.data_count, self._watches.children_count
+        return Report(*counts, stats, summed, self._lists(words) if words else None)
+
+    def _lists(self, words: Collection[bytes]) -> Lists:
+        rows = [] if CONNECTION_WORDS.isdisjoint(words) else list(map(self._row, self._connections))
+        if WATCH_WORDS.isdisjoint(words):
+            return Lists(rows, [], [], 0)
+        watches, lists_paths = self._watches, not PATH_WORDS.isdisjoint(words)
+        watchers = [
+            Watcher(watcher.session_id, list(paths) if lists_paths else [])
+            for watcher, paths in watches.data_paths_by_watcher()
+        ]
+        if watches.data_path_count > MAX_COMPARED_PATHS:
+            return Lists(rows, watchers, [], watches.data_path_count)
+        return Lists(rows, watchers, [path for path, _ in watches.data_watchers_by_path()], 0)
+
+    def _row(self, connection: ConnectionView) -> ConnectionRow:
+        live = connection.live
+        return ConnectionRow(
+            connection.host,
+            connection.port,
+            connection.session_id,
+            None if live is None else LiveRow(live.timeout_ms, live.heard_ms),
+            connection.is_reading,
+            connection.is_blocked,
+            range(len(connection.pending or ())),
+            connection.accepted_ms,
+            connection.stats,
+            connection.last_op,
+            connection.last_xid,
+            connection.last_zxid,
+            self.is_secure(connection),
+        )
+
+
+def _add(totals: dict[object, Metric], metrics: Iterable[Metric]) -> None:
+    for metric in metrics:
+        totals[metric.series] = metric + totals[metric.series] if metric.series in totals else metric
+
+
+class _PooledStats(RequestStats):
+    """`reset` resets the parts."""
+
+    __slots__ = ("_parts",)
+
+    def __init__(self, parts: list[RequestStats]) -> None:
+        self._parts: list[RequestStats] = []
+        super().__init__()
+        self._parts = parts
+        for part in parts:
+            self.add(part)
+
+    def reset(self) -> None:
+        super().reset()
+        for part in self._parts:
+            part.reset()
+
+
+class _AllConnections(Collection[ConnectionView]):
+    def __init__(self, own: ConnectionsView, workers_count: int, lists: list[Lists]) -> None:
+        self._own, self._workers_count, self._lists = own, workers_count, lists
+
+    def __len__(self) -> int:
+        return len(self._own) + self._workers_count
+
+    def __iter__(self) -> Iterator[ConnectionView]:
+        return chain(self._own, *(each.connections for each in self._lists))
+
+    def __contains__(self, connection: object) -> bool:
+        return any(each is connection for each in self)
+
+
+class AllWatches:
+    """The watches of all the processes, as far as the words and commands read them."""
+
+    def __init__(self, own: Watches[Any], reports: Collection[Report], lists: list[Lists]) -> None:
+        self._own, self._lists = own, lists
+        self.data_count = own.data_count + sum(report.data_watch_count for report in reports)
+        self.children_count = own.children_count + sum(report.child_watch_count for report in reports)
+
+    @property
+    def data_path_count(self) -> int:
+        paths = set().union(*(each.paths for each in self._lists))
+        if paths and self._own.data_path_count <= MAX_COMPARED_PATHS:
+            paths.difference_update(path for path, _ in self._own.data_watchers_by_path())
+        return self._own.data_path_count + len(paths) + sum(each.uncompared_count for each in self._lists)
+
+    def data_paths_by_watcher(self) -> Iterator[tuple[Any, Iterable[bytes]]]:
+        yield from self._own.data_paths_by_watcher()
+        yield from ((watcher, watcher.paths) for each in self._lists for watcher in each.watchers)
+
+    def data_watchers_by_path(self) -> Iterable[tuple[bytes, Iterable[Any]]]:
+        if not self._lists:
+            return self._own.data_watchers_by_path()
+        by_path: dict[bytes, list[Any]] = {}
+        for watcher, paths in self.data_paths_by_watcher():
+            for path in paths:
+                by_path.setdefault(path, []).append(watcher)
+        return by_path.items()

@@ -1,0 +1,71 @@
+"""A worker's report of its clients, from which its parent answers for all processes."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from znoded.metrics.metric import Metric
+from znoded.status.stats import RequestStats
+
+#: The words that need a row for each connection, for each watcher, and for each watch.
+CONNECTION_WORDS = frozenset((b"stat", b"cons", b"dump"))
+PATH_WORDS = frozenset((b"wchc", b"wchp"))
+WATCH_WORDS = PATH_WORDS | {b"wchs"}
+RESET_WORDS = frozenset((b"srst", b"crst"))
+#: All that are about the clients. The parent answers the others by itself.
+SURVEYED_WORDS = CONNECTION_WORDS | WATCH_WORDS | RESET_WORDS | {b"srvr", b"mntr"}
+#: Anybody may ask for `wchs`. Of a worker with more paths, one that is also watched elsewhere counts twice.
+MAX_COMPARED_PATHS = 10_000
+
+
+class LiveRow(NamedTuple):
+    """A `LiveView`."""
+
+    timeout_ms: int
+    heard_ms: int
+
+
+class ConnectionRow(NamedTuple):
+    """A `ConnectionView`. The monotonic clock is the same in all processes of a machine."""
+
+    host: str
+    port: int
+    session_id: int
+    live: LiveRow | None
+    is_reading: bool
+    is_blocked: bool
+    pending: range
+    accepted_ms: int
+    stats: RequestStats
+    last_op: int
+    last_xid: int
+    last_zxid: int
+    is_secure: bool
+
+
+class Watcher(NamedTuple):
+    """A connection with data watches. `paths` is empty unless a word lists them."""
+
+    session_id: int
+    paths: list[bytes]
+
+
+class Lists(NamedTuple):
+    """The rows that were asked for. `uncompared_count` is that of the watched paths which are not in `paths`."""
+
+    connections: list[ConnectionRow]
+    watchers: list[Watcher]
+    paths: list[bytes]
+    uncompared_count: int
+
+
+class Report(NamedTuple):
+    """Of one front end."""
+
+    connection_count: int
+    data_watch_count: int
+    child_watch_count: int
+    stats: RequestStats
+    #: Those that are declared as `SUM`.
+    metrics: list[Metric]
+    lists: Lists | None = None

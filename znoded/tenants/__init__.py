@@ -1,0 +1,1 @@
+"""Tenants at a member or a proxy: rates, watch quotas, moves, routes and metrics. The replicated part is in `tree`."""

@@ -1,0 +1,134 @@
+"""What a tenant's move means for the clients of one front end, and the way of a move's commands through the log.
+
+Where the tenant leaves, the sessions that watch it or have ephemerals in it end. Where it arrives, those that waited
+for its znodes are told that they were created.
+"""
+
+from __future__ import annotations
+
+import secrets
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from znoded.jute.ops import EventType
+from znoded.net.rate_limited_log import printable
+from znoded.net.wall_clock import wall_ms
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import ClientConnection
+from znoded.server.flusher import Flusher
+from znoded.server.moved_watches import end_clients
+from znoded.server.replies import notification_frame
+from znoded.server.state import ServerState
+from znoded.tree.commands import HEAD, HEAD_BYTES
+from znoded.tree.moves import commands
+from znoded.tree.moves.commands import Step, step_command
+from znoded.tree.moves.state import decode_sessions, is_above_tenants, tenant_of
+from znoded.tree.proposals import expire_session
+
+log = Logger()
+
+_CREATED = int(EventType.NODE_CREATED)
+
+
+class TenantMoves:
+    """`applied` has to be called right after each command of a move."""
+
+    def __init__(self, state: ServerState, availability: Availability, backend: Backend, flusher: Flusher) -> None:
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._flusher = flusher
+        self._waiting: dict[int, Deferred[int]] = {}
+
+    def submit(self, op: int, step: Step) -> Deferred[int] | None:
+        """Propose a step; None if the log takes nothing. Fires with its error, or never, so give it a timeout."""
+        token = secrets.randbits(62) + 1
+        applied: Deferred[int] = Deferred(lambda _cancelled: self._forget(token))
+        self._waiting[token] = applied
+        if self._backend.propose([step_command(wall_ms(), token, op, step)]):
+            return applied
+        self._forget(token)
+        return None
+
+    def _forget(self, token: int) -> None:
+        del self._waiting[token]
+
+    def applied(self, command: bytes, error: int) -> None:
+        """Act on a command, and answer whoever submitted it here."""
+        _, _, token, _, op, identities_bytes = HEAD.unpack_from(command)
+        if not error and op != commands.LOAD and self._availability.serving:  # not while the log is replayed
+            record = command[HEAD_BYTES + identities_bytes :]
+            if op == commands.END_SESSIONS:
+                self._disconnect(decode_sessions(record))
+            else:
+                self._phase_changed(op, Step.decode(record).name)
+        if waiting := self._waiting.pop(token, None):
+            waiting.callback(error)
+
+    def _phase_changed(self, op: int, name: bytes) -> None:
+        tree = self._state.tree
+        placement = tree.moves.of(name)
+        if placement.zxid != tree.zxid:
+            return  # one more batch of a purge
+        log.info(
+            "tenant {name}: move {move:016x}{aborted}, phase {phase}, other cluster {peer}",
+            name=printable(name.decode()),
+            move=placement.move_id,
+            aborted=" (aborted)" if placement.is_aborted else "",
+            phase=placement.phase.value,
+            peer=printable(placement.peer_url),
+        )
+        if op == commands.RELEASE:
+            self._end_watchers(name)
+            # At a proxy with several cells. Clients retry after a lost connection, and give up after NoAuth.
+            self._state.admission.abort(lambda connection: connection.tenant == name)
+        elif op == commands.ACTIVATE:
+            self._tell_arrival(name)
+
+    def _watches_of(self, name: bytes) -> list[tuple[ClientConnection, bytes, bool]]:
+        """The watches in a tenant and the recursive ones above it, and whether each is persistent."""
+        return [
+            (watcher, path, is_persistent)
+            for watcher, path, is_persistent, is_recursive in self._state.watches.all()
+            if (name in path and tenant_of(path) == name) or (is_recursive and is_above_tenants(path))
+        ]
+
+    def _end_watchers(self, name: bytes) -> None:
+        """No event would be true. A watcher from above is only disconnected: its session is not the tenant's."""
+        watches = self._watches_of(name)
+        end_clients(self._backend, {watcher for watcher, path, _ in watches if not is_above_tenants(path)})
+        for watcher, _, _ in watches:
+            if not watcher.has_ended:
+                watcher.abort()
+
+    def _tell_arrival(self, name: bytes) -> None:
+        """Persistent watches can miss very many events, so they get them with `missed_arrivals`, in their turn."""
+        tree = self._state.tree
+        watches = self._watches_of(name)
+        for watcher, _, is_persistent in watches:
+            if is_persistent and not watcher.has_ended:
+                watcher.abort()
+        for path in dict.fromkeys(path for _, path, is_persistent in watches if not is_persistent):
+            if path not in tree.nodes:
+                continue
+            frame = notification_frame(tree.zxid, _CREATED, path)
+            for watcher in self._state.watches.fire(_CREATED, path):
+                if tree.may_read(path, tree.acls.get(path), watcher.identities):
+                    watcher.notify(frame)
+                    self._flusher.flush_later(watcher)
+
+    def _disconnect(self, session_ids: tuple[int, ...]) -> None:
+        """A session without ephemerals holds no lock, so it need not wait for its timeout."""
+        tree = self._state.tree
+        expiries = []
+        for session in filter(None, map(tree.sessions.get, session_ids)):
+            live = self._state.sessions.get(session.id)
+            for connection in (live.connection, live.former) if live else ():
+                if connection is not None and not connection.has_ended:
+                    connection.abort()
+            if not session.ephemerals:
+                expiries.append(expire_session(wall_ms(), session.id, session.attach, tree.term))
+        if expiries and self._availability.ends_sessions:
+            self._backend.propose_ahead_of_reads(expiries)

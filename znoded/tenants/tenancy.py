@@ -1,0 +1,278 @@
+"""What a member keeps for tenants beside the tree: rates, watch counts, and the reports that members exchange.
+
+A report is a row for each tenant: its name, the reads and writes taken since the last report, and the watches. A row
+without a name has, in place of the reads, a number for the process that the rows after it are from.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import Counter
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+from twisted.logger import Logger
+
+from znoded.access.rates import Bucket
+from znoded.jute.primitives import JuteError, Reader, encode_buffer
+from znoded.net.rate_limited_log import printable
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import Availability
+from znoded.server.backend import Backend
+from znoded.server.state import ServerState
+from znoded.tree.acl import READ, Identities
+from znoded.tree.tenants.state import Tenant, Tenants
+
+log = Logger()
+
+#: Between two refills. The timer runs only while a bucket is not full or watches are to be reported.
+TICK_S = 0.02
+REPORT_MS = 100
+WATCH_REPORT_MS = 1000
+#: A member that has not reported its watches for this long has none.
+WATCHES_FORGOTTEN_MS = 3000
+_ROW = struct.Struct(">qqq")
+
+
+class Usage:
+    """One tenant at this member. A bucket is None while the policy has no such rate."""
+
+    __slots__ = ("elsewhere", "name", "policy", "reads", "streams", "writes")
+
+    def __init__(self, name: bytes) -> None:
+        self.name = name
+        self.policy: object = None
+        self.reads: Bucket | None = None
+        self.writes: Bucket | None = None
+        #: Watch streams of the native API.
+        self.streams = 0
+        #: Member -> its watches, and when it reported them.
+        self.elsewhere: dict[int, tuple[int, int]] = {}
+
+
+Costs = Counter[tuple[Usage, Bucket]]
+
+
+class Tenancy:
+    """The rates and watch quotas of one member."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        backend: Backend,
+        reactor: Reactor,
+        share: Callable[[bytes], None],
+        has_proxies: bool,
+        on_refill: Callable[[], bool],
+    ) -> None:
+        """`share(report)` sends a report to the other processes. `on_refill()` returns whether requests still wait."""
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._reactor = reactor
+        self._share = share
+        self._has_proxies = has_proxies
+        self._on_refill = on_refill
+        self.usage: dict[bytes, Usage] = {}
+        #: Those with a bucket that is not full, or with tokens that are not reported yet.
+        self.active: set[Usage] = set()
+        self._watched: set[Usage] = set()
+        self._is_ticking = False
+        self._refilled_ms = self._reported_ms = self._watches_reported_ms = 0
+        self._policies_zxid = 0
+
+    def of(self, tenant: Tenant) -> Usage:
+        """The tenant's usage, with the rates of its present policy."""
+        usage = self.usage.get(tenant.name)
+        if usage is None:
+            usage = self.usage[tenant.name] = Usage(tenant.name)
+        if usage.policy is not tenant.policy:
+            usage.policy = policy = tenant.policy
+            usage.reads = _with_rate(usage.reads, policy.reads_per_second)
+            usage.writes = _with_rate(usage.writes, policy.writes_per_second)
+            if not (_is_full(usage.reads) and _is_full(usage.writes)):
+                self.activate(usage)
+        return usage
+
+    def activate(self, usage: Usage) -> None:
+        """Tokens were taken from one of its buckets."""
+        self.active.add(usage)
+        self._start()
+
+    def costs(self, perm: int, paths: Counter[bytes], identities: Identities) -> Costs:
+        """The tokens that so many reads or writes of these paths take. What the roles forbid takes none."""
+        tenants = self._state.tree.tenants
+        costs: Costs = Counter()
+        for path, count in paths.items():
+            if (
+                tenants is not None
+                and (tenant := tenants.of(path))
+                and is_charged(tenants, tenant, perm, path, identities)
+            ):
+                usage = self.of(tenant)
+                if bucket := usage.reads if perm == READ else usage.writes:
+                    costs[usage, bucket] += count
+        return costs
+
+    def charge(self, costs: Costs) -> None:
+        """Take the tokens, whether they are there or not."""
+        for (usage, bucket), count in costs.items():
+            bucket.take(count)
+            self.activate(usage)
+
+    def applied(self) -> None:
+        """After a batch of commands, or a new state: follow the policies, and log what the scanner found."""
+        tenants = self._state.tree.tenants
+        if tenants is None:
+            return
+        if tenants.changed_zxid != self._policies_zxid:
+            self._policies_zxid = tenants.changed_zxid
+            for name, usage in list(self.usage.items()):
+                if name in tenants.by_name:
+                    self.of(tenants.by_name[name])
+                else:
+                    usage.reads = usage.writes = None
+                    self._watched.discard(self.usage.pop(name))
+        while tenants.findings:
+            path, kind, is_refused = tenants.findings.popleft()
+            tenant = printable(path[1:].partition(b"/")[0].decode(errors="replace"))
+            # Not while the log is replayed.
+            if self._availability.serving and self._state.complaints.allows(f"secret in {tenant}"):
+                log.warn(
+                    "secret scanner: {kind} in a value for {path}; the write was {outcome}",
+                    kind=kind,
+                    path=printable(path.decode(errors="replace")),
+                    outcome="refused" if is_refused else "allowed",
+                )
+
+    # ---- watches
+
+    def watches_here(self, tenant: Tenant) -> int:
+        """The watches and streams of this member's clients."""
+        return self._state.watches.count_in(tenant.name) + self.of(tenant).streams
+
+    def may_watch(self, paths: Iterable[bytes], are_restored: bool = False) -> bool:
+        """Whether the quotas allow new watches on these paths.
+
+        Watches that are restored after a reconnect may still be counted at the member that the client came from, so
+        only this member's count against them.
+        """
+        tenants = self._state.tree.tenants
+        if tenants is None:
+            return True
+        fresh_ms = self._state.monotonic_ms() - WATCHES_FORGOTTEN_MS
+        for tenant, count in Counter(filter(None, map(tenants.of, paths))).items():
+            if tenant.policy.max_watches is None:
+                continue
+            usage = self.of(tenant)
+            if not are_restored:
+                count += sum(watches for watches, at_ms in usage.elsewhere.values() if at_ms > fresh_ms)
+            if self.watches_here(tenant) + count > tenant.policy.max_watches:
+                tenant.quota_refusals += 1
+                return False
+            if not self._backend.standalone or self._has_proxies:
+                self._watched.add(usage)
+                self._start()
+        return True
+
+    # ---- the timer, and the other members
+
+    def _start(self) -> None:
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._refilled_ms = self._state.monotonic_ms()
+            self._reactor.callLater(TICK_S, self._tick)
+
+    def _tick(self) -> None:
+        now_ms = self._state.monotonic_ms()
+        elapsed_s, self._refilled_ms = (now_ms - self._refilled_ms) / 1000, now_ms
+        for usage in self.active:
+            if usage.reads is not None:
+                usage.reads.refill(elapsed_s)
+            if usage.writes is not None:
+                usage.writes.refill(elapsed_s)
+        if now_ms - self._reported_ms >= REPORT_MS:
+            self._reported_ms = now_ms
+            self._report(now_ms)
+        self._is_ticking = False
+        if self.active or self._watched:  # first, so that a failure below does not stop the refills
+            self._is_ticking = True
+            self._reactor.callLater(TICK_S, self._tick)
+        if self._availability.serving and self._on_refill():
+            self._start()
+
+    def _report(self, now_ms: int) -> None:
+        due = {usage for usage in self.active if _unreported(usage.reads) or _unreported(usage.writes)}
+        if now_ms - self._watches_reported_ms >= WATCH_REPORT_MS:
+            self._watches_reported_ms = now_ms
+            due |= self._watched
+        rows = []
+        for usage in due:
+            watches = self._state.watches.count_in(usage.name) + usage.streams if usage in self._watched else 0
+            rows.append(encode_buffer(usage.name) + _ROW.pack(_taken(usage.reads), _taken(usage.writes), watches))
+            if not watches:
+                self._watched.discard(usage)
+        if rows:
+            self._share(b"".join(rows))
+        self.active -= {usage for usage in self.active if _is_full(usage.reads) and _is_full(usage.writes)}
+
+    def reported(self, sender: int, report: bytes) -> None:
+        """The report of another member or of a proxy came."""
+        tenants, now_ms = self._state.tree.tenants, self._state.monotonic_ms()
+        reader = Reader(report)
+        with suppress(JuteError):
+            while tenants is not None and reader.remaining:
+                name = reader.buffer() or b""
+                reads, writes, watches = reader.unpack(_ROW)
+                if not name:
+                    sender = reads
+                if (tenant := tenants.by_name.get(name)) is None:
+                    continue
+                usage = self.of(tenant)
+                if sender not in usage.elsewhere:  # each start of a proxy is a new sender
+                    fresh_ms = now_ms - WATCHES_FORGOTTEN_MS
+                    usage.elsewhere = {key: each for key, each in usage.elsewhere.items() if each[1] > fresh_ms}
+                usage.elsewhere[sender] = watches, now_ms
+                for bucket, count in ((usage.reads, reads), (usage.writes, writes)):
+                    if bucket is not None and count:
+                        bucket.level -= count
+                        self.activate(usage)
+
+
+def from_sender(sender: int, report: bytes) -> bytes:
+    """A report that is passed on, with whom it is from, unless it says so itself."""
+    return encode_buffer(b"") + _ROW.pack(sender, 0, 0) + report
+
+
+def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
+    """Whether the roles may allow a request, so that it counts against the tenant's rate.
+
+    A sequential create makes a sibling of its path, which a prefix at that very path does not cover.
+    """
+    return tenants.grants(tenant, perm, path, identities) or (
+        perm != READ and tenants.grants(tenant, perm, path + b"\0", identities)
+    )
+
+
+def _with_rate(bucket: Bucket | None, rate: float | None) -> Bucket | None:
+    if rate is None or bucket is None:
+        return None if rate is None else Bucket(rate)
+    bucket.rate = rate
+    bucket.refill(0)
+    return bucket
+
+
+def _unreported(bucket: Bucket | None) -> int:
+    return 0 if bucket is None else bucket.served - bucket.reported
+
+
+def _taken(bucket: Bucket | None) -> int:
+    if bucket is None:
+        return 0
+    count, bucket.reported = _unreported(bucket), bucket.served
+    return count
+
+
+def _is_full(bucket: Bucket | None) -> bool:
+    return bucket is None or bucket.is_full

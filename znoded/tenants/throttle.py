@@ -1,0 +1,208 @@
+"""Tenants' rates on the ZooKeeper protocol, which has no error for "later": a request over the rate waits.
+
+Whatever its connection sends behind it waits too, since a session's requests keep their order. Pings do not: clients
+match their replies by a fixed xid, so they are taken out of the queue and answered at once.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import Counter, deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from znoded.access.rates import Bucket
+from znoded.jute.errors import ErrorCode
+from znoded.jute.multi import MultiReadRequest, MultiRequest
+from znoded.jute.op_traits import Trait, ops_with
+from znoded.jute.ops import PING_XID, Op
+from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.server.connection import OPEN, UNTIL_CONFIRMED, WRITES, ClientConnection
+from znoded.server.leases import Leases
+from znoded.server.replies import reply_frame
+from znoded.server.request_rules import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, UNLIMITED, Verdict
+from znoded.server.state import ServerState
+from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged
+from znoded.tree.acl import READ, WRITE
+from znoded.tree.tenants.state import Tenants
+
+_UNCHECKED: Verdict = (UNCHECKED, None, b"", UNLIMITED)
+_HELD: Verdict = (HELD, None, b"", UNLIMITED)
+#: So often a connection whose queue is full gets a ping reply: its pings are out of reach, in the socket.
+KEEP_ALIVE_MS = 250
+
+#: The ops whose record starts with a path, and the right without which they do not count for its tenant.
+_PERMS = {op: WRITE if op in WRITES else READ for op in ops_with(Trait.TENANT_PATH)}
+_MULTIS = ops_with(Trait.MULTI)
+_PING = struct.pack(">iii", 8, PING_XID, Op.PING)
+_unpack_int = INT.unpack_from
+
+
+@dataclass(slots=True)
+class _Held:
+    """A connection that waits for `count` tokens. Offsets are into what it keeps."""
+
+    connection: ClientConnection
+    ticket: float
+    count: int
+    #: Where the frames begin that were not walked yet, and where the search for a ping goes on.
+    walked: int = 0
+    searched: int = 0
+
+
+class Throttle:
+    """Holds the connections of one member that are over a rate."""
+
+    def __init__(
+        self,
+        state: ServerState,
+        leases: Leases,
+        tenancy: Tenancy,
+        serve: Callable[[list[tuple[ClientConnection, bytes]]], None],
+    ) -> None:
+        self._state = state
+        self._leases = leases
+        self._tenancy = tenancy
+        self._serve = serve
+        self._queues: dict[tuple[Usage, Bucket], deque[_Held]] = {}
+        self._kept_alive_ms = 0
+
+    def admit(
+        self, tenants: Tenants, connection: ClientConnection, op: int, data: bytes, start: int, end: int
+    ) -> Verdict:
+        """Charge the request in `data[start:end]`. If it is HELD, the connection keeps all of `data` from `start`.
+
+        A request that the roles forbid is not charged: a stranger must not use up a tenant's rate.
+        """
+        perm = _PERMS.get(op)
+        if perm is None or end < start + 16:
+            return self._admit_multi(tenants, connection, op, data, start, end) if op in _MULTIS else _UNCHECKED
+        path = data[start + 16 : start + 16 + _unpack_int(data, start + 12)[0]]
+        name = path[1:].partition(b"/")[0]
+        tenant = tenants.by_name.get(name)
+        if tenant is None:
+            is_guarded = name == b"zookeeper" or name in tenants.hidden
+            return _UNCHECKED if is_guarded else (GRANTED, op, b"/%s/" % name, UNLIMITED)
+        if not is_charged(tenants, tenant, perm, path, connection.identities):
+            return _UNCHECKED
+        tenancy = self._tenancy
+        usage = tenancy.usage.get(name) or tenancy.of(tenant)
+        bucket = usage.reads if perm == READ else usage.writes
+        if bucket is None:
+            bucket = UNLIMITED
+        elif connection.prepaid and connection.prepaid_at is bucket:
+            connection.prepaid -= 1
+            return GRANTED_ONCE
+        elif bucket.level >= 1:
+            bucket.level -= 1
+            bucket.served += 1
+            if usage not in tenancy.active:
+                tenancy.activate(usage)
+        else:
+            # Tokens for a tick's worth of its queue: each release copies the queue, and in a cluster asks the leader.
+            count = max(1, min((len(data) - start) // (end - start), int(bucket.rate * TICK_S)))
+            self._hold(connection, usage, bucket, count, data[start:])
+            return _HELD
+        if end == len(data) or tenant.policy.prefixes:
+            return GRANTED_ONCE
+        return GRANTED, op, b"/%s/" % name, bucket
+
+    def _admit_multi(
+        self, tenants: Tenants, connection: ClientConnection, op: int, data: bytes, start: int, end: int
+    ) -> Verdict:
+        """Each operation counts. A multi waits for one token of the tenant that is most in debt, and owes the rest."""
+        perm = WRITE if op == Op.MULTI else READ
+        try:
+            operations = (
+                (MultiRequest if perm == WRITE else MultiReadRequest).decode(Reader(data[start + 12 : end])).ops
+            )
+        except JuteError:
+            return _UNCHECKED
+        paths = Counter(getattr(request, "path", None) or b"" for _, request in operations)
+        costs = self._tenancy.costs(perm, paths, connection.identities)
+        paid = next((key for key in costs if connection.prepaid and connection.prepaid_at is key[1]), None)
+        if paid is not None:
+            connection.prepaid -= 1
+            costs[paid] -= 1
+        elif costs:
+            usage, bucket = max(costs, key=lambda key: key[1].wait_s)
+            if bucket.level < 1:
+                self._hold(connection, usage, bucket, 1, data[start:])
+                return _HELD
+        self._tenancy.charge(costs)
+        return _UNCHECKED
+
+    def _hold(self, connection: ClientConnection, usage: Usage, bucket: Bucket, count: int, data: bytes) -> None:
+        now_ms = self._state.monotonic_ms()
+        connection.keep(data, UNTIL_CONFIRMED)
+        bucket.throttled += count
+        held = _Held(connection, bucket.reserve(count), count)
+        self._queues.setdefault((usage, bucket), deque()).append(held)
+        self._tenancy.activate(usage)
+        if connection.live is not None:
+            self._state.sessions.touch(connection.live, now_ms)
+        if connection.is_stalled():
+            connection.stop_reading()
+
+    def go_on(self) -> bool:
+        """Serve those whose tokens have come, and the pings of the others. Returns whether any still wait."""
+        self._leases.enforce()
+        now_ms = self._state.monotonic_ms()
+        is_keep_alive_due = now_ms - self._kept_alive_ms >= KEEP_ALIVE_MS
+        if is_keep_alive_due:
+            self._kept_alive_ms = now_ms
+        due = []
+        for (usage, bucket), queue in list(self._queues.items()):
+            for held in queue:
+                if held.connection.kept and held.connection.state is OPEN:
+                    self._keep_alive(held, now_ms, is_keep_alive_due)
+            is_lifted = bucket is not usage.reads and bucket is not usage.writes
+            while queue and (is_lifted or bucket.is_due(queue[0].ticket)):
+                held = queue.popleft()
+                held.connection.prepaid_at, held.connection.prepaid = bucket, held.count
+                due.append(held.connection)
+            if not queue:
+                del self._queues[usage, bucket]
+        due = [connection for connection in due if connection.kept and connection.state is OPEN]
+        if due:
+            self._serve([(connection, connection.take_kept()) for connection in due])
+        for connection in due:
+            connection.go_on()
+        return bool(self._queues)
+
+    def _keep_alive(self, held: _Held, now_ms: int, is_due: bool) -> None:
+        connection = held.connection
+        pings = _take_pings(held)
+        if not pings and is_due and not connection.is_reading and not connection.is_blocked:
+            pings = 1
+        if pings:
+            if connection.live is not None:
+                self._state.sessions.touch(connection.live, now_ms)
+            for _ in range(pings):
+                connection.put(reply_frame(PING_XID, self._state.zxid, ErrorCode.OK))
+            connection.flush()
+            connection.go_on()
+
+
+def _take_pings(held: _Held) -> int:
+    """Remove the pings from a connection's queue and count them. Frames are walked only up to what looks like one."""
+    kept = held.connection.kept
+    assert kept is not None
+    last = kept.rfind(_PING, held.searched)
+    pings, position = 0, held.walked
+    parts: list[bytearray] = []
+    part_start = position
+    while position <= last:
+        (length,) = _unpack_int(kept, position)
+        if length < 0:
+            break  # the pipeline closes the connection when it gets here
+        if kept.startswith(_PING, position):
+            pings += 1
+            parts.append(kept[part_start:position])
+            part_start = position + len(_PING)
+        position += INT.size + length
+    if pings:
+        kept[held.walked : part_start] = b"".join(parts)
+    held.walked = position - pings * len(_PING)
+    held.searched = max(held.walked, len(kept) - len(_PING) + 1)
+    return pings

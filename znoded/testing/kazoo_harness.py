@@ -1,0 +1,124 @@
+"""Stand-ins for `kazoo.testing.KazooTestHarness` and `KazooTestCase`, whose own module needs Java and pyjks."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import unittest
+import uuid
+from collections.abc import Callable
+from typing import Any
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException
+from kazoo.protocol.connection import _CONNECTION_DROP, _SESSION_EXPIRED
+from kazoo.protocol.states import KazooState
+
+from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer, global_cluster
+from znoded.testing.process import START_TIMEOUT_S
+from znoded.testing.sessions import session_id_of
+
+log = logging.getLogger(__name__)
+
+
+class KazooTestHarness(unittest.TestCase):
+    """Call `setup_zookeeper()` and `teardown_zookeeper()` around each test. All tests share one cluster."""
+
+    DEFAULT_CLIENT_TIMEOUT = 15
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.client: Any = None
+        self._clients: list[Any] = []
+
+    @property
+    def cluster(self) -> ManagedCluster[ManagedServer]:
+        return global_cluster()[0]
+
+    @property
+    def servers(self) -> str:
+        """The connection string without a chroot."""
+        return ",".join(server.address for server in self.cluster)
+
+    @property
+    def secure_servers(self) -> str:
+        return ",".join(server.secure_address for server in self.cluster)
+
+    def log(self, level: int, msg: str, *args: Any, **kwargs: Any) -> None:
+        log.log(level, msg, *args, **kwargs)
+
+    def setup_zookeeper(self, **client_options: Any) -> None:
+        """Start the members that are stopped, and connect `client` to `hosts`, which has a new chroot."""
+        self.cluster.start()
+        chroot = f"/kazootests{uuid.uuid4().hex}"
+        creator = self._get_nonchroot_client()
+        creator.start(START_TIMEOUT_S)
+        creator.retry(creator.ensure_path, chroot)
+        creator.stop()
+        self.hosts = (self.secure_servers if client_options.get("use_ssl") else self.servers) + chroot
+        self.client = self._get_client(**client_options)
+        self.client.start(START_TIMEOUT_S)
+        self.client.ensure_path("/")
+
+    def teardown_zookeeper(self) -> None:
+        """Stop and close every client that the harness made."""
+        while self._clients:
+            client = self._clients.pop()
+            try:
+                client.stop()
+            except KazooException:
+                log.exception("cannot stop the client %s", client)
+            finally:
+                client.close()
+        self.client = None
+
+    def _get_client(self, **client_options: Any) -> Any:
+        self._clients.append(KazooClient(self.hosts, **{"timeout": self.DEFAULT_CLIENT_TIMEOUT, **client_options}))
+        return self._clients[-1]
+
+    def _get_nonchroot_client(self) -> Any:
+        self._clients.append(KazooClient(self.servers))
+        return self._clients[-1]
+
+    def lose_connection(self, event_factory: Callable[[], Any] = threading.Event) -> None:
+        """Take `client` through SUSPENDED and back to CONNECTED, in the same session."""
+        self._interrupt(_CONNECTION_DROP, KazooState.SUSPENDED, event_factory)
+
+    def expire_session(self, event_factory: Callable[[], Any] = threading.Event) -> None:
+        """Take `client` through LOST to a new session. The old session's ephemerals are gone on return.
+
+        As with Kazoo's harness, listeners see no SUSPENDED before LOST, so the client is told before the server is.
+        """
+        session_id = session_id_of(self.client)
+        self._interrupt(_SESSION_EXPIRED, KazooState.LOST, event_factory)
+        global_cluster()[1].expire_session(session_id)
+
+    def _interrupt(self, signal: object, state: str, event_factory: Callable[[], Any]) -> None:
+        interrupted, reconnected = event_factory(), event_factory()
+
+        def listen(new_state: str) -> bool:
+            if new_state == state:
+                interrupted.set()
+            elif new_state == KazooState.CONNECTED and interrupted.is_set():
+                reconnected.set()
+            return bool(reconnected.is_set())  # True removes the listener
+
+        self.client.add_listener(listen)
+        self.client._call(signal, None)
+        reconnected.wait(START_TIMEOUT_S)
+        if not reconnected.is_set():
+            raise RuntimeError(f"the client did not go through {state} and reconnect; it is {self.client.state}")
+
+
+class KazooTestCase(KazooTestHarness):
+    """Each test has a connected `client` in a chroot of its own. Each class has an empty cluster."""
+
+    def setUp(self) -> None:
+        self.setup_zookeeper()
+
+    def tearDown(self) -> None:
+        self.teardown_zookeeper()
+
+    @classmethod
+    def tearDownClass(cls) -> None:
+        global_cluster()[0].terminate()

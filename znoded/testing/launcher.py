@@ -1,0 +1,53 @@
+"""The main program of a test server: the `znoded` command, and a thread that drops client connections on request."""
+
+from __future__ import annotations
+
+import gc
+import os
+import runpy
+import socket
+import threading
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from znoded.testing.control import commands
+
+
+def main() -> None:
+    gc.disable()  # the server does so anyway once it starts; this spares a tenth of the time for its imports
+    threading.Thread(target=_take_commands, args=[socket.socket(fileno=os.dup(0))], daemon=True).start()
+    runpy.run_module("znoded", run_name="__main__")
+
+
+def _take_commands(control: socket.socket) -> None:
+    with suppress(OSError):  # the parent is gone
+        for spared_ports in commands(control):
+            _drop_connections(spared_ports)
+
+
+def _drop_connections(spared_ports: Collection[int]) -> None:
+    """Shut down the connections that this process accepted. To the server, that is as if its clients had hung up."""
+    listening = set()
+    for each in _tcp_sockets():
+        with suppress(OSError):
+            if each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+                listening.add(each.getsockname()[1])
+    ports = listening.difference(spared_ports)
+    for each in _tcp_sockets():
+        with suppress(OSError):
+            if each.getsockname()[1] in ports and each.getpeername():
+                each.shutdown(socket.SHUT_RDWR)
+
+
+def _tcp_sockets() -> Iterator[socket.socket]:
+    """They are only borrowed: closing even a duplicate of a descriptor can release a file lock."""
+    for name in os.listdir("/dev/fd"):
+        try:
+            borrowed = socket.socket(fileno=int(name))
+        except OSError:
+            continue
+        try:
+            if borrowed.family in (socket.AF_INET, socket.AF_INET6):
+                yield borrowed
+        finally:
+            borrowed.detach()

@@ -1,0 +1,127 @@
+"""A cluster of processes on this machine."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any, Generic, NamedTuple, Self, TypeVar
+
+import tomli_w
+
+from znoded.testing.ports import HOST, endpoint
+from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
+from znoded.testing.settings import Settings, merged
+
+P = TypeVar("P", bound=Process)
+
+
+class Ports(NamedTuple):
+    """Where a member is reached."""
+
+    client: int
+    admin: int
+    peer: int
+    api: int | None = None
+
+
+def member_settings(number: int, ports: Sequence[Ports]) -> dict[str, Any]:
+    """Who a member is, and who the others are. Numbers begin at 1."""
+    members = {
+        str(each_number): {"peer": f"{HOST}:{each.peer}", "client": f"{HOST}:{each.client}"}
+        for each_number, each in enumerate(ports, 1)
+    }
+    return {"member": number, "cluster": {"members": members}}
+
+
+def member_directory(directory: Path, number: int) -> Path:
+    """It is made if it is missing."""
+    path = directory / f"member-{number}"
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+class LocalCluster(Generic[P]):
+    """As a context manager it serves inside the block. `cluster[0]` is member 1."""
+
+    def __init__(self, members: Sequence[P]) -> None:
+        self.members = tuple(members)
+
+    @staticmethod
+    def on_ports(directory: Path, ports: Sequence[Ports], config: Settings = "") -> LocalCluster[Process]:
+        """One member for each of `ports`, below `directory`, where it finds its data again."""
+        members = []
+        for number, own in enumerate(ports, 1):
+            api = {} if own.api is None else {"api": {"listen": endpoint(own.api)}}
+            toml = tomli_w.dumps(merged(config, member_settings(number, ports), api))
+            members.append(Process(member_directory(directory, number), toml, own.client, own.admin))
+        return LocalCluster(members)
+
+    def __getitem__(self, index: int) -> P:
+        return self.members[index]
+
+    def __iter__(self) -> Iterator[P]:
+        return iter(self.members)
+
+    def __len__(self) -> int:
+        return len(self.members)
+
+    @property
+    def hosts(self) -> str:
+        """The connection string for a ZooKeeper client, with all members."""
+        return ",".join(member.address for member in self)
+
+    def start(self) -> None:
+        """Start the members that are not running, and return when all serve. Raises RuntimeError, with a log."""
+        for member in self:
+            if not member.launched:
+                member.launch()
+        self.wait_until_it_serves()
+
+    def wait_until_it_serves(self) -> None:
+        """A member that exits is reported at once, though the others would wait for it."""
+        for member in self._reachable():
+            member.wait_until(partial(self._serves, member))
+
+    def _serves(self, member: P) -> bool:
+        for each in self:
+            each.check_alive()
+        return member.serves()
+
+    def _reachable(self) -> list[P]:
+        """Those that can take part in a quorum."""
+        return [member for member in self if member.launched and not member.paused]
+
+    def leader(self) -> P:
+        """The leader, as soon as there is exactly one. Raises RuntimeError."""
+        deadline_s = time.monotonic() + START_TIMEOUT_S
+        while time.monotonic() < deadline_s:
+            leaders = [member for member in self._reachable() if member.mode() in ("leader", "standalone")]
+            if len(leaders) == 1:
+                return leaders[0]
+            time.sleep(POLL_INTERVAL_S)
+        logs = "".join(f"\nlog of {member.address}:\n{member.log()}" for member in self)
+        raise RuntimeError(f"no leader after {START_TIMEOUT_S:.0f} s{logs}")
+
+    def stop(self) -> None:
+        """Shut down all members, one after another. Their data stays."""
+        with ExitStack() as members:
+            for member in self:
+                members.callback(member.stop)
+
+    def close(self) -> None:
+        """What the end of a `with` block does."""
+        self.stop()
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

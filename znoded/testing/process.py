@@ -1,0 +1,235 @@
+"""One znoded process on loopback: starting it, asking for its state, and signalling it."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import re
+import signal
+import socket
+import subprocess
+import time
+import tomllib
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import NoReturn, Self
+
+from znoded.testing.control import module_command, send_command
+from znoded.testing.ports import HOST, endpoint, free_port
+from znoded.testing.reaper import spawn
+
+START_TIMEOUT_S = 120.0
+STOP_TIMEOUT_S = 30.0
+POLL_INTERVAL_S = 0.02
+PROBE_TIMEOUT_S = 1.0
+
+
+class Process:
+    """A server in `directory`, configured by `toml` except for its data directory and its client and admin listeners.
+
+    As a context manager it serves inside the block.
+    """
+
+    def __init__(self, directory: Path, toml: str = "", port: int | None = None, admin_port: int | None = None) -> None:
+        self.directory = directory.absolute()
+        self.port = port or free_port()
+        self.admin_port = admin_port or free_port()
+        self.address = f"{HOST}:{self.port}"
+        self.data_dir = self.directory / "data"
+        self.log_path = self.directory / "znoded.log"
+        self.paused = False
+        self._config_path = self.directory / "member.toml"
+        self._config_path.write_text(toml, encoding="utf-8")
+        self._process: subprocess.Popen[bytes] | None = None
+        self._control: socket.socket | None = None
+
+    def __repr__(self) -> str:
+        state = "paused" if self.paused else "running" if self.running else "stopped"
+        return f"<{type(self).__name__} {self.address} {state}>"
+
+    @property
+    def hosts(self) -> str:
+        """The connection string for a ZooKeeper client."""
+        return self.address
+
+    @property
+    def admin_url(self) -> str:
+        return f"http://{HOST}:{self.admin_port}"
+
+    @property
+    def pid(self) -> int:
+        return self._started().pid
+
+    @property
+    def launched(self) -> bool:
+        """Whether the process was started and not ended by us. It may have exited by itself."""
+        return self._process is not None
+
+    @property
+    def running(self) -> bool:
+        """Whether the process is alive, paused or not."""
+        return self._process is not None and self._process.poll() is None
+
+    def log(self) -> str:
+        """All that the server has logged, over all its starts."""
+        return self.log_path.read_text(encoding="utf-8", errors="replace") if self.log_path.exists() else ""
+
+    def start(self) -> None:
+        """Start it if it is not running, and return when it serves. Raises RuntimeError, with the log."""
+        if not self.running:
+            self.launch()
+        self.wait_until_it_serves()
+
+    def launch(self) -> None:
+        """Start the process, and do not wait."""
+        if self.running:
+            raise RuntimeError(f"znoded at {self.address} is running already")
+        if not self.directory.is_dir():
+            raise RuntimeError(f"znoded at {self.address} was closed and its directory removed; make a new one")
+        self.kill()  # to release what is left of one that exited by itself
+        self._control, theirs = socket.socketpair()
+        with theirs, self.log_path.open("ab") as log:
+            self._process = spawn(
+                self._command(), cwd=self.directory, env=self._environment(), stdin=theirs, stdout=log, stderr=log
+            )
+
+    def _command(self) -> list[str]:
+        return [
+            *module_command("znoded.testing.launcher"),
+            "serve",
+            f"--config={self._config_path}",
+            f"--data-dir={self.data_dir}",
+            f"--client={endpoint(self.port)}",
+            f"--admin={endpoint(self.admin_port)}",
+        ]
+
+    def _environment(self) -> dict[str, str]:
+        """It is not the service that systemd waits for."""
+        return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+
+    def wait_until_it_serves(self) -> None:
+        """Raises RuntimeError, with the log, after killing a process that does not serve in time."""
+        self.wait_until(self.serves)
+
+    def wait_until(self, has_started: Callable[[], bool]) -> None:
+        """As `wait_until_it_serves`, for another sign that the start is done."""
+        self._started()
+        if self.paused:
+            raise RuntimeError(f"znoded at {self.address} is paused; call resume()")
+        deadline_s = time.monotonic() + START_TIMEOUT_S
+        while not has_started():
+            self.check_alive()
+            if time.monotonic() > deadline_s:
+                self._fail(f"is not ready after {START_TIMEOUT_S:.0f} s")
+            time.sleep(POLL_INTERVAL_S)
+
+    def check_alive(self) -> None:
+        """Raises RuntimeError, with the log, if the process has exited by itself."""
+        if self._process is not None and (status := self._process.poll()) is not None:
+            self._fail(f"exited with status {status}")
+
+    def _fail(self, reason: str) -> NoReturn:
+        self.kill()
+        raise RuntimeError(f"znoded at {self.address} {reason}; its log:\n{self.log()}")
+
+    def serves(self) -> bool:
+        """Whether the process says that it is ready for clients."""
+        return self.probe("/readyz") == http.client.OK
+
+    def probe(self, path: str) -> int | None:
+        """The HTTP status of an admin route; None without an answer."""
+        try:
+            with closing(http.client.HTTPConnection(HOST, self.admin_port, timeout=PROBE_TIMEOUT_S)) as connection:
+                connection.request("GET", path, headers={"Connection": "close"})
+                response = connection.getresponse()
+                response.read()
+                return response.status
+        except (OSError, http.client.HTTPException):
+            return None
+
+    def mode(self) -> str:
+        """`leader`, `follower`, `observer` or `standalone`; empty when it does not say."""
+        try:
+            with socket.create_connection((HOST, self.port), timeout=PROBE_TIMEOUT_S) as connection:
+                connection.sendall(b"srvr")
+                answer = b"".join(iter(lambda: connection.recv(4096), b""))
+        except (TimeoutError, ConnectionError):
+            return ""
+        return "".join(re.findall(r"^Mode: (.*)$", answer.decode(), re.MULTILINE))
+
+    def stop(self) -> int | None:
+        """Shut it down with SIGTERM. The data stays. Returns the exit status, or None if it was stopped already."""
+        return self.end(signal.SIGTERM) if self._process is not None else None
+
+    def kill(self) -> None:
+        """Crash it with SIGKILL. The data stays."""
+        if self._process is not None:
+            self.end(signal.SIGKILL)
+
+    def end(self, signal_number: signal.Signals) -> int:
+        """Send a signal, wait for the process to exit, and return its status."""
+        process = self._started()
+        try:
+            process.send_signal(signal_number)
+            self.resume()
+            return process.wait(STOP_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            message = f"znoded at {self.address} did not exit within {STOP_TIMEOUT_S:.0f} s of {signal_number.name}"
+            raise RuntimeError(f"{message}; its log:\n{self.log()}") from None
+        finally:
+            process.kill()
+            process.wait()
+            self._process = None
+            if self._control is not None:
+                self._control.close()
+
+    def restart(self) -> None:
+        """`stop()`, then `start()` on the same data and ports."""
+        self.stop()
+        self.start()
+
+    def pause(self) -> None:
+        """Freeze it with SIGSTOP. Its connections stay open and nothing answers on them."""
+        process = self._started()
+        process.send_signal(signal.SIGSTOP)
+        self.check_alive()
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self.paused = True
+
+    def resume(self) -> None:
+        """Let it go on after `pause()`."""
+        if self.paused:
+            self._started().send_signal(signal.SIGCONT)
+            self.paused = False
+
+    def disconnect_clients(self) -> None:
+        """Close every client connection. Sessions live on, and clients can reconnect at once."""
+        if self.paused or not self.running or self._control is None:
+            raise RuntimeError(f"znoded at {self.address} is stopped or paused, so it cannot close connections")
+        if tomllib.loads(self._config_path.read_text(encoding="utf-8")).get("client", {}).get("workers"):
+            raise RuntimeError("disconnect_clients() does not reach the connections of client.workers; use restart()")
+        send_command(self._control, self._ports_without_clients(), STOP_TIMEOUT_S)
+
+    def _ports_without_clients(self) -> list[int]:
+        return [self.admin_port]
+
+    def _started(self) -> subprocess.Popen[bytes]:
+        if self._process is None:
+            raise RuntimeError(f"znoded at {self.address} is not running")
+        return self._process
+
+    def close(self) -> None:
+        """What the end of a `with` block does."""
+        self.stop()
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

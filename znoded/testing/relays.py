@@ -1,0 +1,64 @@
+"""The relays between the members of a test cluster, in a process of their own.
+
+A thread would stop relaying whenever the test holds the interpreter lock, patches the clock, or runs under gevent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+from collections.abc import Mapping
+
+from znoded.testing.control import commands, module_command, send_command
+from znoded.testing.network import Cut, Network
+from znoded.testing.process import START_TIMEOUT_S
+from znoded.testing.reaper import spawn
+
+
+class Relays:
+    """`routes` has, for each member's number, the port that the others dial and the port that the member listens on."""
+
+    def __init__(self, routes: Mapping[int, tuple[int, int]]) -> None:
+        self._routes = routes
+        self._running: tuple[subprocess.Popen[bytes], socket.socket] | None = None
+
+    def start(self) -> None:
+        """Return when they listen."""
+        if self._running is None:
+            control, theirs = socket.socketpair()
+            with theirs:
+                self._running = spawn(module_command(__name__), stdin=theirs, stdout=subprocess.DEVNULL), control
+            self._send({"serve": [(number, *ports) for number, ports in self._routes.items()]})
+
+    def cut(self, pairs: list[tuple[int, int]]) -> None:
+        """From now on exactly these pairs of members lose all that the first sends to the second."""
+        self.start()
+        self._send({"cut": pairs})
+
+    def close(self) -> None:
+        if self._running is not None:
+            (process, control), self._running = self._running, None
+            process.kill()
+            process.wait()
+            control.close()
+
+    def _send(self, command: object) -> None:
+        assert self._running is not None
+        try:
+            send_command(self._running[1], command, START_TIMEOUT_S)
+        except OSError as error:
+            raise RuntimeError(f"the relays between the members failed: {error}; see standard error") from None
+
+
+def main() -> None:
+    asyncio.run(_relay(socket.socket(fileno=0)))
+
+
+async def _relay(control: socket.socket) -> None:
+    network, incoming = Network(), commands(control)
+    while command := await asyncio.to_thread(next, incoming, None):
+        for route in command.get("serve", ()):
+            await network.serve(*route)
+        if "cut" in command:
+            network.cut([(source, target) for source, target in command["cut"]], Cut.SILENT)

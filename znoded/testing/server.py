@@ -1,0 +1,39 @@
+"""A standalone server for a test."""
+
+from __future__ import annotations
+
+import shutil
+from typing import Any
+
+import tomli_w
+
+from znoded.testing.ports import release_ports
+from znoded.testing.process import Process
+from znoded.testing.reaper import temporary_directory
+from znoded.testing.sessions import expire_session
+from znoded.testing.settings import TEST_DEFAULTS, Settings, merged
+
+
+class Server(Process):
+    """A standalone server on free ports, in a temporary directory. `config` is TOML text, or its tables as a dict.
+
+    Use it in a `with` block, or call `start()` and `close()`. Clients connect to `hosts`.
+    """
+
+    def __init__(self, config: Settings = "") -> None:
+        toml = tomli_w.dumps(merged(TEST_DEFAULTS, config))
+        super().__init__(temporary_directory(), toml)
+
+    def expire_session(self, client: Any) -> None:
+        """End the session of a KazooClient, of a native API `Session`, or with this id. Its ephemerals are deleted.
+
+        For a KazooClient it returns when the client has gone through LOST and has a new session.
+        """
+        expire_session(client, lambda: self)
+
+    def close(self) -> None:
+        """Kill the server and delete its data."""
+        self.kill()
+        if self.directory.exists():
+            shutil.rmtree(self.directory)
+            release_ports([self.port, self.admin_port])

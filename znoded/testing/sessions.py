@@ -1,0 +1,74 @@
+"""Expiring a client's session through the admin listener."""
+
+from __future__ import annotations
+
+import http.client
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from znoded.testing.ports import HOST
+from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
+
+
+def expire_session(client: Any, leader: Callable[[], Process]) -> None:
+    """`client` is a KazooClient, a native API `Session`, or a session id. `leader()` is a server with a quorum."""
+    session_id = session_id_of(client)
+    if not _end_session(session_id, leader):
+        raise ValueError(f"there is no session {session_id:#x}: it has ended, or is on another server")
+    if _is_kazoo(client):  # it fails every request until it has a new session
+        _next_session_id(client, session_id)
+
+
+def session_id_of(client: Any) -> int:
+    """That of anything that `expire_session` takes."""
+    session_id = _next_session_id(client) if _is_kazoo(client) else getattr(client, "id", client)
+    if isinstance(session_id, str):
+        return int(session_id, 16)
+    if isinstance(session_id, int):
+        return session_id
+    if _is_kazoo(client):
+        raise ValueError("the client has no session; call its start() first")
+    raise TypeError(f"expected a KazooClient, a znoded.client.Session or a session id, not {type(client).__name__}")
+
+
+def _is_kazoo(client: Any) -> bool:
+    return hasattr(client, "client_id")
+
+
+def _next_session_id(client: Any, old_id: int | None = None) -> int | None:
+    """Wait until a KazooClient is connected in a session other than `old_id`. None if it is stopped, or gives up."""
+    deadline_s = time.monotonic() + START_TIMEOUT_S
+    while client.client_state != "CLOSED":
+        session = client.client_id
+        if session and session[0] != old_id and client.state == "CONNECTED":
+            return int(session[0])
+        if time.monotonic() > deadline_s:
+            raise RuntimeError(f"the client has not reconnected after {START_TIMEOUT_S:.0f} s")
+        client.handler.sleep_func(POLL_INTERVAL_S)
+    return None
+
+
+def _end_session(session_id: int, leader: Callable[[], Process]) -> bool:
+    """Return when the session is over; False if there was none. It is tried again over a reconnect or an election."""
+    deadline_s = time.monotonic() + START_TIMEOUT_S
+    is_retry = False
+    while True:
+        status, answer = _post(leader(), f"/sessions/expire?id={session_id % 2**64:#x}")
+        if status in (http.client.OK, http.client.NOT_FOUND):
+            return status == http.client.OK or is_retry
+        if status < http.client.INTERNAL_SERVER_ERROR or time.monotonic() > deadline_s:
+            raise RuntimeError(f"cannot expire session {session_id:#x}: {answer}")
+        is_retry = True
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _post(server: Process, path: str) -> tuple[int, str]:
+    if server.paused or not server.running:
+        raise RuntimeError(f"znoded at {server.address} is stopped or paused, so it cannot expire a session")
+    token = (server.data_dir / "operator-token").read_text().strip()
+    with closing(http.client.HTTPConnection(HOST, server.admin_port, timeout=START_TIMEOUT_S)) as connection:
+        connection.request("POST", path, headers={"Authorization": f"Bearer {token}"})
+        response = connection.getresponse()
+        return response.status, response.read().decode(errors="replace")

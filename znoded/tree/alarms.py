@@ -1,0 +1,85 @@
+"""Alarms: the members, proxies and workers that were found with a different state, until an operator clears them.
+
+They are replicated state, so they outlive the restart and the repair of the process that they name. The commands
+belong to feature level 4, and repeating one does no harm.
+
+    RAISE_ALARM     one alarm: ustring subject, long log index, long time in ms
+    CLEAR_ALARMS    a vector of alarms
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, NamedTuple
+
+from znoded.feature_level import Level
+from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import Reader, encode_long, encode_ustring, encode_vector
+from znoded.tree.commands import encode_command
+from znoded.tree.refusal import Refused
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Tree
+
+RAISE_ALARM = -70
+CLEAR_ALARMS = -71
+#: Further subjects are only logged.
+ALARMS_LIMIT = 32
+SUBJECT_BYTES_LIMIT = 200
+_LEAST_ALARM_BYTES = 20
+
+
+class Alarm(NamedTuple):
+    """The first finding about a subject such as b"member 2": at which log index it differed, and when."""
+
+    subject: bytes
+    log_index: int
+    time_ms: int
+
+
+def encode(alarms: Iterable[Alarm]) -> bytes:
+    """The stored form."""
+    return encode_vector(sorted(alarms), _encode_one)
+
+
+def decode(record: bytes) -> dict[bytes, Alarm]:
+    """The opposite of `encode`, by subject. Raises JuteError."""
+    return {alarm.subject: alarm for alarm in Reader(record).vector(_read_one, _LEAST_ALARM_BYTES) or ()}
+
+
+def raise_command(alarm: Alarm) -> bytes:
+    return encode_command(alarm.time_ms, 0, 0, 0, RAISE_ALARM, b"", _encode_one(alarm))
+
+
+def clear_command(time_ms: int, alarms: Iterable[Alarm]) -> bytes:
+    """It names the alarms that the operator saw, so it never clears a later one."""
+    return encode_command(time_ms, 0, 0, 0, CLEAR_ALARMS, b"", encode(alarms))
+
+
+def is_new(tree: Tree, subject: bytes) -> bool:
+    """Whether an alarm about this subject would be added."""
+    return subject not in tree.alarms and len(tree.alarms) < ALARMS_LIMIT
+
+
+def _raise(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    if tree.level < Level.SAFETY:
+        raise Refused(ErrorCode.UNIMPLEMENTED)
+    alarm = _read_one(Reader(record))
+    if is_new(tree, alarm.subject):
+        tree.alarms[alarm.subject] = alarm
+
+
+def _clear(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    seen = decode(record)
+    tree.alarms = {subject: alarm for subject, alarm in tree.alarms.items() if seen.get(subject) != alarm}
+
+
+def _encode_one(alarm: Alarm) -> bytes:
+    return encode_ustring(alarm.subject) + encode_long(alarm.log_index) + encode_long(alarm.time_ms)
+
+
+def _read_one(reader: Reader) -> Alarm:
+    return Alarm((reader.ustring() or b"")[:SUBJECT_BYTES_LIMIT], reader.long(), reader.long())
+
+
+INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {RAISE_ALARM: _raise, CLEAR_ALARMS: _clear}

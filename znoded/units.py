@@ -1,0 +1,41 @@
+"""Durations and sizes as people write them, such as `1h30m` and `2GiB`."""
+
+from __future__ import annotations
+
+import re
+
+DURATION_FORM = "a duration with ms, s, m, h or d, such as 10s or 1h30m"
+SIZE_FORM = "a size with B, KiB, MiB, GiB, TiB, or kB, MB, GB, TB for powers of 1000, such as 2GiB"
+
+_MS = {"ms": 1, "s": 1000, "sec": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+#: A letter alone is missing: `1G` is a power of 1024 to Java and systemd, and of 1000 to Kubernetes.
+_BYTES: dict[str, int] = {"b": 1} | {
+    letter + end: base**power
+    for power, letter in enumerate("kmgt", 1)
+    for end, base in (("b", 1000), ("ib", 1024), ("i", 1024))
+}
+_PART = r"([0-9]{1,18})(?:\.([0-9]{1,9}))?\s?([A-Za-z]+)"
+#: The fraction of a number is counted in these.
+_BILLION = 10**9
+
+
+def duration_ms(text: str) -> int | None:
+    """None unless the text is a whole number of milliseconds, in one unit or in several from large to small."""
+    if not re.fullmatch(rf"\s*(?:{_PART}\s*){{1,5}}", text):
+        return None
+    parts = [(_billionths(whole, fraction), _MS.get(unit, 0)) for whole, fraction, unit in re.findall(_PART, text)]
+    units = [unit for _, unit in parts]
+    total, rest = divmod(sum(number * unit for number, unit in parts), _BILLION)
+    return total if all(units) and units == sorted(set(units), reverse=True) and not rest else None
+
+
+def size_bytes(text: str) -> int | None:
+    """None unless the text is a size with a unit. A fraction of a byte is rounded up, since 0 often means no limit."""
+    match = re.fullmatch(_PART, text.strip())
+    if not match or match[3].lower() not in _BYTES:
+        return None
+    return -(-_billionths(match[1], match[2] or "") * _BYTES[match[3].lower()] // _BILLION)
+
+
+def _billionths(whole: str, fraction: str) -> int:
+    return int(whole + fraction.ljust(9, "0"))

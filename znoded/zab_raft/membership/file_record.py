@@ -1,0 +1,74 @@
+"""`DATA/configured`: the members that the configuration listed at the last start, and which lines were edited then.
+
+It tells an edited file from a stale one (see `file_changes`). The same text is a member's report to its leader:
+
+    znoded configured members
+    format 1
+    version 1a2b
+    edited 4 5
+    server.1=host:2888:3888:participant;host:2181
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.membership.file_changes import FileReport, Members, edited_numbers
+from znoded.zab_raft.membership.server_lines import parse_members
+from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
+from znoded.zab_raft.storage.files import Files
+
+FILE_NAME = "configured"
+_HEAD = "znoded configured members\nformat 1\n"
+_TEXT = re.compile(_HEAD + r"version ([0-9a-f]{1,16})\nedited((?: [0-9]{1,3})*)\n(.*)", re.DOTALL)
+
+
+def encode_report(report: FileReport) -> bytes:
+    """The text of a report."""
+    edited = "".join(f" {number}" for number in sorted(report.edited))
+    lines = "".join(f"{member.line}\n" for _, member in sorted(report.members.items()))
+    return f"{_HEAD}version {report.version:x}\nedited{edited}\n{lines}".encode()
+
+
+def decode_report(text: bytes) -> FileReport:
+    """Raises ValueError."""
+    match = _TEXT.fullmatch(text.decode())
+    if match is None:
+        raise ValueError("unknown format")
+    members = {member.number: member for member in parse_members(match[3])}
+    return FileReport(members, frozenset(map(int, match[2].split())), int(match[1], 16))
+
+
+def next_report(last: FileReport | None, file: Members, version: int) -> FileReport:
+    """The report of a member that has started with `file` and finds the membership at `version`."""
+    if last is None:
+        return FileReport(file, frozenset(), version)
+    pending = last.edited if last.version == version else frozenset()
+    return FileReport(file, pending | edited_numbers(last.members, file), version)
+
+
+class FileRecord:
+    """The stored report of the member that owns a data directory."""
+
+    def __init__(self, directory: str, files: Files | None = None) -> None:
+        self._path = os.path.join(directory, FILE_NAME)
+        self._files = files or Files()
+
+    def exists(self) -> bool:
+        return os.path.exists(self._path)
+
+    def read(self) -> FileReport | None:
+        """None if there is none. Raises DirectoryError or OSError."""
+        try:
+            with open(self._path, "rb") as file:
+                return decode_report(without_checksum(file.read(), self._path))
+        except FileNotFoundError:
+            return None
+        except (ValueError, DirectoryError):
+            raise DirectoryError(f"{self._path} is corrupt or has an unknown format") from None
+
+    def write(self, report: FileReport) -> None:
+        """Replace it durably. Raises OSError."""
+        self._files.replace(self._path, with_checksum(encode_report(report)))

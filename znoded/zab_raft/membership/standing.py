@@ -1,0 +1,110 @@
+"""`DATA/standing`: this member's place in the membership, for a start that cannot read the checkpoint or the log.
+
+It is stored whenever an applied entry changes it, before the member acts on that entry. The file also tells that a
+directory has been in a cluster, after its `meta` has forgotten that.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from typing import NamedTuple
+
+from twisted.logger import Logger
+
+from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd, Partner
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
+from znoded.zab_raft.storage.directory import DataDirectory
+
+FILE_NAME = "standing"
+_HEAD = b"znoded standing\nformat 1\n"
+
+_log = Logger()
+
+
+class Standing(NamedTuple):
+    """As of log index `at` of the cluster `cell`, the raft ids `other_voters` voted, apart from this member's own.
+
+    With two voters, each stores whatever is committed. `pair_term` is the last term in which one of the two was seen to
+    lead, 0 if none; whatever other voters committed before is within `pair_committed`.
+    """
+
+    cell: str
+    at: int
+    other_voters: tuple[int, ...]
+    pair_term: int = 0
+    pair_committed: LogEnd = NO_FLOOR
+
+    def partner(self, floor: LogEnd) -> Partner | None:
+        """The voter that has all that was committed in a log that ended at `floor`, if there is sure to be one."""
+        if not self.pair_term or floor > LogEnd(self.pair_term + 1, 0):
+            return None
+        return Partner(self.other_voters[0], self.pair_committed)
+
+
+def has_been_member(path: str) -> bool:
+    """Whether this data directory is or was in a cluster."""
+    return os.path.exists(os.path.join(path, FILE_NAME))
+
+
+def read_standing(path: str, cell: str | None) -> Standing | None:
+    """The record in a data directory, if it has a whole one of this cluster; with None, of any."""
+    path = os.path.join(path, FILE_NAME)
+    try:
+        with open(path, "rb") as file:
+            text = without_checksum(file.read(), path)
+    except (FileNotFoundError, DirectoryError):
+        return None
+    if not text.startswith(_HEAD):
+        return None
+    its_cell, at, other_voters, pair_term, pair_committed = json.loads(text[len(_HEAD) :])
+    standing = Standing(its_cell, at, tuple(other_voters), pair_term, LogEnd(*pair_committed))
+    return standing if cell in (None, its_cell) else None
+
+
+def write_standing(directory: DataDirectory, standing: Standing) -> None:
+    """Replace the record durably. Raises OSError."""
+    content = with_checksum(_HEAD + json.dumps(standing).encode() + b"\n")
+    directory.files.replace(os.path.join(directory.path, FILE_NAME), content)
+
+
+class StandingRecorder:
+    """Keeps the record of a running member up to date."""
+
+    def __init__(self, directory: DataDirectory) -> None:
+        self._directory = directory
+        self._stored = read_standing(directory.path, directory.meta.cell)
+
+    def note(self, node: Node, leads: bool) -> None:
+        """The configuration or the leadership may have changed. Raises OSError if a wrong record would stay."""
+        stored, configuration = self._stored, node.configuration
+        if self._directory.meta.standalone or not configuration.members or (stored and node.applied_index < stored.at):
+            return
+        others = tuple(sorted(configuration.deciders - {node.id}))
+        standing = Standing(self._directory.meta.cell, node.applied_index, others)
+        if len(others) == 1 and node.id in configuration.voters and not configuration.joint:
+            if leads or node.leader == others[0]:
+                standing = standing._replace(pair_term=node.term, pair_committed=node.committed_end)
+            elif stored and stored.other_voters == others and node.leader in (NOBODY, node.id):
+                if not stored.pair_term or node.role is not Role.LEADER or node.has_unapplied_change:
+                    return
+                standing = stored._replace(pair_term=node.term)  # before the first entry of the term is stored
+        if not stored or (stored.other_voters, stored.pair_term) != (others, standing.pair_term):
+            self._store(standing)
+
+    def _store(self, standing: Standing) -> None:
+        directory = self._directory
+        try:
+            write_standing(directory, standing)
+        except OSError as error:
+            _log.warn("cannot record the membership in {path}: {error}", path=directory.path, error=error)
+            self._stored = None
+            with suppress(FileNotFoundError):  # this needs no free space
+                directory.files.remove(os.path.join(directory.path, FILE_NAME))
+                directory.files.sync_directory(directory.path)
+        else:
+            self._stored = standing

@@ -1,0 +1,289 @@
+"""Two connections from one member to another, so that control frames do not wait behind entries.
+
+Heartbeats, votes, acknowledgements, read confirmations and session reports use the control connection, and everything
+else the entries connection. Each keeps its frames in order. They are opened together and closed together.
+Sessions rely on that order: a read request never passes a report, and no report is lost without a new link.
+
+Control frames must not keep a member in office, or its clients connected, while its entries get nowhere. So the
+acceptor sends receipts for the bytes of the entries connection. While these do not move, a control frame waits for the
+entries that were sent before it, as it would on a single connection. A member below `Level.SAFETY` has only that.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from math import ceil
+from struct import Struct
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from znoded.feature_level import Level
+from znoded.jute.frames import frame
+from znoded.jute.primitives import JuteError
+from znoded.net.packet_loss import LossMeter
+from znoded.net.rate_limited_log import PERIOD_S, RateLimitedLog
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.peers.connection import DelayedCall, PeerConnection
+from znoded.zab_raft.peers.dialler import Dialled, Dialler
+from znoded.zab_raft.peers.handshake import Purpose
+from znoded.zab_raft.peers.levels import Versions
+from znoded.zab_raft.peers.wire import FrameKind
+
+#: Frames of the control connection, besides the messages of the core that carry no entries.
+CONTROL_KINDS = frozenset({FrameKind.TELL})
+#: Of each connection, and of the control frames that are held back.
+QUEUE_BYTES_LIMIT = 32 << 20
+#: A later version may add to a receipt.
+RECEIPT_BYTES_LIMIT = 1024
+#: Receipts are at least this far apart.
+RECEIPT_S = 0.05
+#: Time is counted in checks, so that a member does not blame the network for the time that it was busy itself.
+CHECK_S = 0.2
+#: After so many checks both connections get an empty frame. TCP gives up an idle connection after a few lost
+#: keep-alive probes, and retries far more often for data.
+CHECKS_PER_FILLER = 5
+
+_FILLER = frame(b"")
+_RECEIPT = Struct(">Q")
+_KIND_AT, _CODE_AT = 4, 5
+_RAFT, _LEVEL, _APPEND_CODE = FrameKind.RAFT.value, FrameKind.LEVEL.value, 1
+
+
+def is_control(encoded: bytes) -> bool:
+    """Whether a frame of `encode_frame` belongs on the control connection."""
+    kind = encoded[_KIND_AT]
+    return encoded[_CODE_AT] != _APPEND_CODE if kind == _RAFT else kind in CONTROL_KINDS
+
+
+def has_two_lanes(own_level: int, other: Versions) -> bool:
+    """Whether a link between these members has a control connection and receipts."""
+    return min(own_level, other.supported) >= Level.SAFETY
+
+
+class Receipts:
+    """The acceptor's end of an entries connection: tells the dialler how many bytes have arrived."""
+
+    def __init__(self, reactor: Reactor, connection: PeerConnection) -> None:
+        self._reactor = reactor
+        self._connection = connection
+        self._arrived_bytes = self._told_bytes = 0
+        self._is_pausing = False
+
+    def arrived(self, size_bytes: int) -> None:
+        self._arrived_bytes += size_bytes
+        if not self._is_pausing:
+            self._tell()
+
+    def _tell(self) -> None:
+        self._is_pausing = self._arrived_bytes > self._told_bytes
+        if self._is_pausing:
+            self._told_bytes = self._arrived_bytes
+            self._connection.send(frame(_RECEIPT.pack(self._told_bytes)))
+            self._reactor.callLater(RECEIPT_S, self._tell)
+
+
+class Overtaking:
+    """Decides when control frames may pass entries. It outlives the connections to one member.
+
+    They may unless no byte has arrived for `patience_s`. A new connection proves nothing, since its small handshake
+    gets through where entries do not: after one that was stuck, they may not for twice as long.
+    """
+
+    def __init__(self, patience_s: float) -> None:
+        self._patience_checks = max(2, ceil(patience_s / CHECK_S))
+        self._idle_checks = self._probation_checks = 0
+        self.is_allowed = True
+        self.sent_bytes = self.arrived_bytes = 0
+
+    @property
+    def is_stuck(self) -> bool:
+        return self._idle_checks >= self._patience_checks
+
+    def reconnected(self) -> None:
+        if not self.is_allowed:
+            self._probation_checks = 2 * self._patience_checks
+        self._idle_checks = self.sent_bytes = self.arrived_bytes = 0
+
+    def arrived(self, total_bytes: int) -> None:
+        self.arrived_bytes, self._idle_checks = total_bytes, 0
+        self.is_allowed = not self._probation_checks
+
+    def check(self) -> None:
+        self._idle_checks += self.arrived_bytes < self.sent_bytes
+        self._probation_checks = max(0, self._probation_checks - 1)
+        self.is_allowed = not self.is_stuck and not self._probation_checks
+
+
+class Lanes:
+    """The dialler's end of the connections to one member. `on_ended(by_other, why)` is called once."""
+
+    def __init__(
+        self, reactor: Reactor, entries: Dialled, overtaking: Overtaking, on_loss: Callable[[int], None]
+    ) -> None:
+        """`on_loss(percent)` is called again and again while the connections lose packets."""
+        self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
+        self._reactor = reactor
+        self._entries = entries
+        self._control: Dialled | None = None
+        self._connections: list[Dialled] = []
+        self._overtaking = overtaking
+        self._on_loss = on_loss
+        self._loss = LossMeter()
+        #: Control frames that wait, each with the number of bytes of entries that were sent before it.
+        self._held: deque[tuple[int, bytes]] = deque()
+        self._held_bytes = 0
+        self._checks = 0
+        self._timer: DelayedCall | None = None
+        self._add(entries)
+
+    @property
+    def versions(self) -> Versions:
+        return self._entries.versions
+
+    @property
+    def closing(self) -> bool:
+        return self._entries.closing or (self._control is not None and self._control.closing)
+
+    @property
+    def fault(self) -> str:
+        """What is wrong with the way to the member; empty if nothing is known to be."""
+        if self._control and self._overtaking.is_stuck:
+            if self._loss.percent:
+                return "data sent to it is lost in the network (check packet loss, firewalls and the MTU)"
+            return "it does not read what is sent to it"
+        if self._loss.percent:
+            return f"packet loss, {self._loss.percent} % of the packets to it are sent again"
+        return ""
+
+    @property
+    def has_severe_loss(self) -> bool:
+        return self._loss.is_severe
+
+    def start(self, control: Dialled | None) -> Lanes:
+        """Frames can be sent from now on; without a control connection, all on the other one."""
+        self._timer = self._reactor.callLater(CHECK_S, self._check)
+        if control:
+            self._control = control
+            self._add(control)
+            self._overtaking.reconnected()
+        return self
+
+    def send(self, encoded: bytes) -> bool:
+        """False if there is no room. A control frame then closes the connections, so that no later one passes it."""
+        if self._control is None:
+            return self._send_entries(encoded)
+        if not is_control(encoded):
+            is_sent = self._send_entries(encoded)
+            if not is_sent or encoded[_KIND_AT] != _LEVEL:  # nothing may pass a level, so it goes on both
+                return is_sent
+        if self._overtaking.is_allowed and not self._held:
+            return self._send_control(self._control, encoded)
+        self._held.append((self._overtaking.sent_bytes, encoded))
+        self._held_bytes += len(encoded)
+        self._release()
+        if self._held_bytes > QUEUE_BYTES_LIMIT:
+            self.close()
+        return not self.closing
+
+    def push(self) -> None:
+        for connection in self._connections:
+            connection.push()
+
+    def close(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        for connection in self._connections:
+            connection.close()
+
+    def _add(self, connection: Dialled) -> None:
+        self._connections.append(connection)
+        connection.open(QUEUE_BYTES_LIMIT, RECEIPT_BYTES_LIMIT, self._receipt)
+        connection.on_ended = lambda by_other: self._ended(by_other, connection.why_ended)
+
+    def _send_entries(self, encoded: bytes) -> bool:
+        is_sent = self._entries.send(encoded)
+        if is_sent:
+            self._overtaking.sent_bytes += len(encoded)
+        return is_sent
+
+    def _send_control(self, control: Dialled, encoded: bytes) -> bool:
+        if not control.send(encoded):
+            self.close()
+            return False
+        return True
+
+    def _release(self) -> None:
+        held, overtaking = self._held, self._overtaking
+        while self._control and held and (overtaking.is_allowed or held[0][0] <= overtaking.arrived_bytes):
+            _, encoded = held.popleft()
+            self._held_bytes -= len(encoded)
+            self._send_control(self._control, encoded)
+
+    def _receipt(self, payload: bytes) -> None:
+        if len(payload) < _RECEIPT.size:
+            raise JuteError(f"a receipt of {len(payload)} bytes")
+        self._overtaking.arrived(*_RECEIPT.unpack_from(payload))
+        self._release()
+
+    def _check(self) -> None:
+        if self.closing:
+            return
+        self._timer = self._reactor.callLater(CHECK_S, self._check)
+        self._checks += 1
+        self._loss.sample([connection.transport for connection in self._connections])
+        if self._loss.percent:
+            self._on_loss(self._loss.percent)
+        if self._control is None:
+            return
+        self._overtaking.check()
+        self._release()
+        if self._checks % CHECKS_PER_FILLER == 0:
+            self._send_entries(_FILLER)
+            self._control.send(_FILLER)
+
+    def _ended(self, by_other: bool, why: str) -> None:
+        on_ended, self.on_ended = self.on_ended, lambda by_other, why: None
+        self.close()
+        on_ended(by_other, why)
+
+
+class LaneDialler:
+    """Dials the connections to one member, again and again. `patience_s` is that of `Overtaking`."""
+
+    def __init__(self, dialler: Dialler, raft_id: int, number: int, patience_s: float, log: RateLimitedLog) -> None:
+        self.reactor = dialler.reactor
+        self._dialler = dialler
+        self._raft_id = raft_id
+        self._number = number
+        self._overtaking = Overtaking(patience_s)
+        self._log = log
+        self._quiet_until_s = 0.0
+
+    def dial(self, address: str) -> Deferred[Lanes]:
+        """Fires when all connections are open. It can be cancelled."""
+        return self._dial(Purpose.FRAMES, address).addCallback(self._dial_control, address)
+
+    def _dial(self, purpose: Purpose, address: str) -> Deferred[Dialled]:
+        return self._dialler.dial(purpose, self._raft_id, self._number, address)
+
+    def _dial_control(self, entries: Dialled, address: str) -> Lanes | Deferred[Lanes]:
+        lanes = Lanes(self.reactor, entries, self._overtaking, self._log_loss)
+        if not has_two_lanes(self._dialler.gate.levels.supported, entries.versions):
+            return lanes.start(None)
+
+        def give_up(failure: Failure) -> Failure:
+            lanes.close()
+            return failure
+
+        dialling = self._dial(Purpose.CONTROL, address)
+        lanes.on_ended = lambda by_other, why: dialling.cancel()
+        return dialling.addCallbacks(lanes.start, give_up)
+
+    def _log_loss(self, percent: int) -> None:
+        if self.reactor.seconds() < self._quiet_until_s:
+            return
+        self._quiet_until_s = self.reactor.seconds() + PERIOD_S
+        text = "packet loss to member {number}: {percent} % or more of the packets are sent again; check the network"
+        self._log.warn(text, event="packet_loss", number=self._number, percent=percent)

@@ -1,0 +1,69 @@
+"""Who may vote: the cluster binds each raft id to one incarnation of a data directory, and never to another.
+
+The founder binds the members that answered it. Every other binding is committed in the log, and a blank member is given
+its id only after that. So no two directories ever hold one id, whichever members they meet.
+
+Below feature level 4 there are no bindings, and each member goes by the first incarnation that it saw.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+
+from znoded.feature_level import Level
+from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.peers.bootstrap import SeedMark
+from znoded.zab_raft.peers.gate import why_replaced
+from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.state import CellState
+
+_APPLICANT = Struct(">Q16s")
+
+
+class Binder:
+    """Judges blank members by the bindings, and at the leader says which bindings to commit."""
+
+    def __init__(self, peers: Peers) -> None:
+        self._peers = peers
+        self._applicants: dict[int, bytes] = {}
+
+    def why_not(self, node: Node, cell: CellState, other: Identity, raft_id: int, seed: SeedMark | None) -> str:
+        """Why a blank member does not get this id now; empty if it does. The leader is asked to bind a free id."""
+        if raft_id in cell.bindings:
+            return "" if cell.bindings[raft_id] == other.incarnation else why_replaced(other.number, raft_id)
+        if self._peers.levels.required < Level.SAFETY:
+            return ""
+        if seed and cell.would_lose(raft_id, seed):
+            return (
+                f"the data of member {other.number} (zxid {seed.zxid:#x}) is not in the cluster, which was "
+                "bootstrapped while that member was away; if it is not needed, empty its data directory"
+            )
+        applicant = _APPLICANT.pack(raft_id, other.incarnation)
+        if node.role is Role.LEADER:
+            self.take_applicant(node, applicant)
+        else:
+            self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
+        if raft_id in node.configuration.deciders:
+            return why_replaced(other.number, raft_id)
+        return f"the leader has not recorded the data directory of member {other.number} yet"
+
+    def take_applicant(self, node: Node, applicant: bytes) -> None:
+        """A blank member asks for an id. A voter's is never free: some directory has had it, recorded or not."""
+        if len(applicant) == _APPLICANT.size and node.role is Role.LEADER:
+            raft_id, incarnation = _APPLICANT.unpack(applicant)
+            if raft_id in node.configuration.learners:
+                self._applicants[raft_id] = incarnation
+
+    def due(self, node: Node, cell: CellState) -> ConfChange | None:
+        """At the leader: the change that binds what can be bound now. Applicants are forgotten, they ask again."""
+        applicants, self._applicants = self._applicants, {}
+        unbound = node.configuration.members - cell.bindings.keys()
+        if not unbound or self._peers.levels.required < Level.SAFETY:
+            return None
+        known = {**applicants, **self._peers.incarnations.known, node.id: self._peers.identity.incarnation}
+        bindings = tuple((raft_id, known[raft_id]) for raft_id in sorted(unbound & known.keys()))
+        return ConfChange(ChangeKind.SIMPLE, bindings=bindings) if bindings else None

@@ -1,0 +1,110 @@
+"""A replica's checkpoints: what goes into one, and how much of the log is dropped after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any
+
+from twisted.internet.defer import Deferred, inlineCallbacks
+
+from znoded.zab_raft.core.messages import Snapshot
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.evidence import keep_evidence
+from znoded.zab_raft.replica.health import DiskMonitor
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.retention import Retention
+from znoded.zab_raft.replica.timings import Timings
+from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.checkpointer import Checkpointer, Increment
+from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.log_thread import LogThread
+
+
+class Checkpoints:
+    """`make_checkpointer(next_increment, on_stored)` makes the `checkpointer`, which decides when.
+
+    `is_arriving()`: a snapshot of the leader is about to replace the checkpoint.
+    """
+
+    def __init__(
+        self,
+        node: Node,
+        life: Lifecycle,
+        directory: DataDirectory,
+        store: Checkpoint,
+        make_checkpointer: Callable[[Callable[[], Increment | None], Callable[[Snapshot], None]], Checkpointer],
+        members: MembershipTracker,
+        log_thread: LogThread,
+        retention: Retention,
+        disk: DiskMonitor,
+        events: EventLog,
+        timings: Timings,
+        is_arriving: Callable[[], bool],
+        wake: Callable[[], None],
+    ) -> None:
+        self._node = node
+        self._life = life
+        self._directory = directory
+        self._store = store
+        self._members = members
+        self._log_thread = log_thread
+        self._retention = retention
+        self._disk = disk
+        self._events = events
+        self._timings = timings
+        self._is_arriving = is_arriving
+        self._wake = wake
+        self.checkpointer = make_checkpointer(self._next_increment, self._checkpoint_stored)
+
+    @inlineCallbacks
+    def store_applied(self) -> Generator[Deferred[Any], Any, None]:
+        """Fires when all that is applied now is in the checkpoint, for a backup. Fails with `CheckpointFailed`."""
+        index = self._node.applied_index
+        while self._store.index < index:
+            if self._is_arriving():
+                raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
+            yield self.checkpointer.begin()
+            if self.checkpointer.is_stuck or not self._life.is_sound:
+                raise CheckpointFailed("no backup was made: the checkpoint cannot be stored")
+
+    @inlineCallbacks
+    def keep_evidence(self) -> Generator[Deferred[Any], Any, str]:
+        """A checkpoint first: the log would not bring back what is wrong in memory."""
+        yield self.checkpointer.idle
+        yield self.checkpointer.begin()
+        where: str = yield self.checkpointer.in_thread(keep_evidence, self._directory, self._store)
+        return where
+
+    def _next_increment(self) -> Increment | None:
+        snapshot = self._node.snapshot() if self._life.is_sound else None
+        if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
+            return None
+        self._timings.checkpoint_began()
+        return Increment(snapshot, self._members.cell.changes())
+
+    def _checkpoint_stored(self, snapshot: Snapshot) -> None:
+        self._timings.checkpoint_stored(snapshot.index)
+        needed = self._needed_indexes()
+        keep_from = self._retention.keep_from(snapshot.index, min(needed.values(), default=snapshot.index + 1))
+        for raft_id, index in needed.items():
+            if index < keep_from:
+                self._events.fell_behind(raft_id)
+        self._life.guarded(self._node.compact, snapshot, keep_from)
+        self._log_thread.forget(keep_from - 1)
+        self._wake()  # a member may have waited for it
+
+    def _needed_indexes(self) -> dict[int, int]:
+        """What is still to be sent to members that are there, by raft id, as far as it is in the log.
+
+        None at a disk that is full.
+        """
+        node = self._node
+        first_index = node.first_index if self._disk.has_room else node.last_index + 1
+        return {
+            raft_id: progress.needed_index
+            for raft_id, progress in node.progress.items()
+            if raft_id != node.id and progress.needed_index >= first_index and self._members.is_connected(raft_id)
+        }

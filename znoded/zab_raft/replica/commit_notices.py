@@ -1,0 +1,66 @@
+"""When a leader tells a follower of a commit in a message of its own, and when the next entries carry it.
+
+A commit after a quiet moment is told to all at once. While commits follow each other closely, only the followers that
+forward writes are told at once. The others learn of it with the next entries, or at the end of the period.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+
+#: No notice waits longer.
+PERIOD_S = 0.002
+#: A follower that forwarded a write so recently is taken to wait for its commit.
+WAITING_S = 0.1
+
+
+class CommitNotices:
+    """`turn()` takes a turn of the `ReadyLoop`. Unless `delays` are on, every notice is sent at once."""
+
+    def __init__(self, reactor: Reactor, node: Node, life: Lifecycle, turn: Callable[[], None], delays: bool) -> None:
+        self._reactor = reactor
+        self._node = node
+        self._life = life
+        self._turn = turn
+        self._delays = delays
+        self._forwarded_s: dict[int, float] = {}
+        self._delayed: set[int] = set()
+        self._is_in_period = self._has_committed = False
+
+    def forwarded(self, member: int) -> None:
+        """The follower sent commands for this leader to propose."""
+        self._forwarded_s[member] = self._reactor.seconds()
+        if member in self._delayed:
+            self._delay(self._delayed - {member})
+
+    def committed(self) -> None:
+        """More is committed, and the notices that were not delayed are sent."""
+        if self._is_in_period:
+            self._has_committed = True
+        elif self._delays and len(self._node.progress) > 1:
+            self._begin_period()
+
+    def _begin_period(self) -> None:
+        since_s = self._reactor.seconds() - WAITING_S
+        self._forwarded_s = {member: at_s for member, at_s in self._forwarded_s.items() if at_s > since_s}
+        if delayed := self._node.progress.keys() - self._forwarded_s.keys() - {self._node.id}:
+            self._is_in_period, self._has_committed = True, False
+            self._delay(delayed)
+            self._reactor.callLater(PERIOD_S, self._end_period)
+
+    def _end_period(self) -> None:
+        if self._life.failed:
+            return
+        self._delay(set())
+        self._turn()
+        self._is_in_period = False
+        if self._has_committed and not self._life.failed:
+            self._begin_period()
+
+    def _delay(self, members: set[int]) -> None:
+        self._delayed = members
+        self._node.delay_commit_notices(members)

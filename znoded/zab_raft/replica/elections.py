@@ -1,0 +1,122 @@
+"""Changes of the leader, around the core's own elections: noticing one, replacing a dead leader, handing over."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.core.messages import NOBODY
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.candidacy import Candidacy
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.machine import LeaderListener
+from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.proposals import Proposals
+from znoded.zab_raft.replica.timings import Timings
+
+
+class Elections:
+    """`wake()` asks for a turn of the `ReadyLoop` soon, and `turn()` takes one now."""
+
+    def __init__(
+        self,
+        reactor: Reactor,
+        node: Node,
+        life: Lifecycle,
+        members: MembershipTracker,
+        proposals: Proposals,
+        peers: Peers,
+        listener: LeaderListener,
+        events: EventLog,
+        timings: Timings,
+        random_below: Callable[[int], int],
+        wake: Callable[[], None],
+        turn: Callable[[], None],
+    ) -> None:
+        self._node = node
+        self._life = life
+        self._members = members
+        self._proposals = proposals
+        self._peers = peers
+        self._listener = listener
+        self._events = events
+        self._timings = timings
+        self._random_below = random_below
+        self._wake = wake
+        self._turn = turn
+        self._candidacy = Candidacy(reactor, self._stand)
+        self._told_leader = (NOBODY, 0)
+        self._seen: object = None
+
+    def look(self, node: Node) -> None:
+        """Tell all who have to know, if the leader or the term has changed."""
+        if (state := node.election_state) == self._seen:
+            return
+        self._seen = state
+        self._events.look(node)
+        if (node.leader, node.term) == self._told_leader:
+            return
+        self._told_leader = (node.leader, node.term)
+        self._members.note_standing()
+        self._timings.leader_seen(node.leader, node.term)
+        self._proposals.leader_changed(node)
+        if node.role is not Role.LEADER:
+            self._peers.end_snapshots()
+        if node.leader != NOBODY:
+            self._candidacy.withdraw()
+            self._wake()
+        self._listener.leader_changed(self._members.number(node.leader), node.term)
+
+    def replace_leader(self, node: Node) -> None:
+        """The leader is known to lead no more: the voters stand in turn, without waiting for an election timeout."""
+        others = sorted(node.configuration.voters - {node.leader})
+        node.forget_leader()
+        if node.id in others:
+            self._candidacy.announce(others.index(node.id), len(others))
+
+    def _stand(self) -> None:
+        node = self._node
+        if not self._life.failed and node.leader == NOBODY and node.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
+            self._life.guarded(node.campaign)
+            self._turn()
+
+    def leader_closed(self) -> None:
+        """The leader closed its connection. Most often its process has ended: somebody else has to lead."""
+        node = self._node
+        self._events.leader_disconnected()
+        self.replace_leader(node)
+        self._life.guarded(self.look, node)  # the same leader may be back within this turn, over a new connection
+        self._wake()
+
+    def withdraw(self) -> None:
+        """This member stops or has failed, and must not stand."""
+        self._candidacy.withdraw()
+
+    # ---- handing over
+
+    def hand_over(self) -> None:
+        """Let one of the voters lead that are farthest, if this member leads and there is one."""
+        node = self._node
+        others = [
+            (progress.match_index, self._random_below(1 << 30), raft_id)
+            for raft_id, progress in node.progress.items()
+            if raft_id != node.id and raft_id in node.configuration.voters and self._peers.connected(raft_id)
+        ]
+        if others and not self._life.failed:
+            self._life.guarded(node.transfer_leader, max(others)[-1])
+            self._wake()
+
+    def hand_over_to(self, target: int | None) -> None:
+        """At the leader: let the voter with this raft id lead; nothing is done for any other id."""
+        node = self._node
+        if target != node.id and target in node.configuration.voters and not self._life.failed:
+            self._life.guarded(node.transfer_leader, target)
+            self._wake()
+
+    @property
+    def is_handing_over(self) -> bool:
+        leadership = self._node.raft.leadership
+        return leadership is not None and leadership.transferee != NOBODY

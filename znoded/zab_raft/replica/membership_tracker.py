@@ -1,0 +1,166 @@
+"""The membership as a running replica sees it: who is in it, where, and who may join or vote."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from znoded.zab_raft.core.conf_change import ConfChange
+from znoded.zab_raft.core.errors import Refused
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.membership.changes import MemberStatus, promotion, statuses, synced
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.standing import StandingRecorder
+from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
+from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.bindings import Binder
+from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.state import Addresses, CellState
+from znoded.zab_raft.storage.directory import DataDirectory
+
+
+class MembershipTracker:
+    """`cell` is the cluster's metadata as of the last applied entry. `leads()`: this member takes proposals."""
+
+    def __init__(
+        self,
+        node: Node,
+        cell: CellState,
+        peers: Peers,
+        directory: DataDirectory,
+        options: CellOptions,
+        roster: Callable[[], Membership],
+        leads: Callable[[], bool],
+    ) -> None:
+        self._node = node
+        self._peers = peers
+        self._directory = directory
+        self._options = options
+        self._roster = roster
+        self._leads = leads
+        self.cell = cell
+        self._binder = Binder(peers)
+        self._standing = StandingRecorder(directory)
+        self._file_reports: dict[int, bytes] = {}
+        self._moved_in_term = 0  # in which a change gave this member another peer address
+
+    @property
+    def addresses(self) -> Addresses:
+        """Where the members are, those too that are about to leave."""
+        members = self.cell.configuration.members
+        if not members:
+            return self.cell.addresses  # this one joins, and has no snapshot yet
+        return {raft_id: address for raft_id, address in self._roster().addresses.items() if raft_id in members}
+
+    def number(self, raft_id: int) -> int:
+        number, _address = self.addresses.get(raft_id, (0, ""))
+        return number
+
+    def is_connected(self, raft_id: int) -> bool:
+        return raft_id == self._node.id or self._peers.connected(raft_id)
+
+    def synced(self) -> frozenset[int]:
+        """The members that are there and up to date, as this leader knows; not itself, once others look elsewhere."""
+        node = self._node
+        found = synced(node.progress, node.committed_index, self.is_connected)
+        return found - {node.id} if self._moved_in_term == node.term else found
+
+    def statuses(self) -> list[MemberStatus]:
+        """What this member knows of all, for the operator: at the leader, also how far each one is."""
+        node = self._node
+        return statuses(
+            self._roster(),
+            self.cell.configuration,
+            node.progress,
+            node.committed_index,
+            node.leader,
+            self.is_connected,
+            self._peers.fault,
+            bindings=self.cell.bindings,
+        )
+
+    # ---- changes
+
+    def bind(self, change: ConfChange) -> None:
+        """This change is about to be applied."""
+        self.cell = self.cell.bound(change.bindings)
+
+    def load(self, cell: CellState) -> None:
+        """A snapshot takes the place of the state."""
+        self.cell = cell
+
+    def changed(self) -> None:
+        """The core has another configuration: the peers follow it."""
+        node = self._node
+        self.cell = self.cell._replace(configuration=node.configuration)
+        self.note_standing()
+        self._peers.incarnations.bind(self.cell.bindings)
+        addresses = self.addresses
+        # A member that is being repaired knows no others, and must not take any for removed.
+        highest_id = max(node.configuration.highest_id, node.id, *addresses) if addresses else 0
+        self._peers.set_members(addresses, highest_id)
+
+    def note_move(self, own_address: tuple[int, str] | None) -> None:
+        """A change was applied, before which this member had this entry in `addresses`."""
+        node = self._node
+        address = self.addresses.get(node.id)
+        has_to_move = address != own_address and not (address and self._options.listens_at(address[1]))
+        if has_to_move and node.configuration.deciders != {node.id}:
+            self._moved_in_term = node.term
+
+    def note_standing(self) -> None:
+        """Store what the next start must know of this member's place in the cluster."""
+        self._standing.note(self._node, self._leads())
+
+    # ---- joining
+
+    def admit(self, node: Node) -> None:
+        """Bind members to their data directories, and let one vote that is to, once it has caught up."""
+        if not self._leads() or self._options.standalone:
+            return
+        change = self._binder.due(node, self.cell) or promotion(self._roster(), self.cell.configuration, self.synced())
+        if change:
+            try:
+                node.propose_change(change)
+            except Refused:
+                return  # the next tick tries again
+
+    def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
+        """What a blank member is told; None if its number is none of the cell, as far as is known here."""
+        raft_id = self._roster().raft_id(other.number)
+        if raft_id is None:
+            return None
+        if why := self._binder.why_not(self._node, self.cell, other, raft_id, seed):
+            return Denied(raft_id, why)
+        founding = self.cell.founding_roster
+        return Welcome(
+            bytes.fromhex(self._directory.meta.cell),
+            raft_id,
+            raft_id in founding.members,
+            founding.encode(),
+            self.addresses,
+            self.cell.bindings,
+        )
+
+    def take_applicant(self, _raft_id: int, applicant: bytes) -> None:
+        """Another member was asked for a raft id that is not bound yet."""
+        self._binder.take_applicant(self._node, applicant)
+
+    # ---- the members' configuration files
+
+    def file_reported(self, raft_id: int, report: bytes) -> None:
+        if raft_id != self._node.id:
+            self._file_reports[raft_id] = report
+
+    def forget_file_report(self, raft_id: int) -> None:
+        """The member has reconnected: it may have restarted with another file."""
+        self._file_reports.pop(raft_id, None)
+
+    def file_reports(self) -> dict[int, bytes]:
+        """What the connected members said last with `report_file`, by member number."""
+        members = self._roster().members
+        return {
+            members[raft_id].number: report
+            for raft_id, report in self._file_reports.items()
+            if raft_id in members and self.is_connected(raft_id)
+        }

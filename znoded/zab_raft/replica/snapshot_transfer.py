@@ -1,0 +1,178 @@
+"""Snapshots between members: the leader streams its checkpoint, and a follower puts it in place of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any
+
+from twisted.internet.defer import Deferred, inlineCallbacks
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
+from znoded.zab_raft.core.node import Node, Ready
+from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
+from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.state import CellState, read_cell
+from znoded.zab_raft.replica.write_queue import Arrival, WriteQueue
+from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
+from znoded.zab_raft.storage.checkpointer import Checkpointer
+from znoded.zab_raft.storage.log import Restart
+from znoded.zab_raft.storage.log_thread import LogThread
+
+_log = Logger()
+
+
+class SnapshotTransfer:
+    """`wake()` asks for a turn of the `ReadyLoop` soon, and `turn()` takes one now."""
+
+    def __init__(
+        self,
+        node: Node,
+        life: Lifecycle,
+        store: Checkpoint,
+        checkpointer: Checkpointer,
+        machine: StateMachine,
+        planner: MembershipPlanner,
+        members: MembershipTracker,
+        peers: Peers,
+        log_thread: LogThread,
+        write_queue: WriteQueue,
+        events: EventLog,
+        wake: Callable[[], None],
+        turn: Callable[[], None],
+    ) -> None:
+        self._node = node
+        self._life = life
+        self._store = store
+        self._checkpointer = checkpointer
+        self._machine = machine
+        self._planner = planner
+        self._members = members
+        self._peers = peers
+        self._log_thread = log_thread
+        self._write_queue = write_queue
+        self._events = events
+        self._wake = wake
+        self._turn = turn
+        #: The checkpoint was replaced by one that the machine does not have yet.
+        self.is_replaced = False
+        self._arrival: Arrival | None = None
+        self._verifying_for: set[int] = set()  # the members that wait for a snapshot to be verified
+
+    # ---- sending
+
+    @inlineCallbacks
+    def send(self, message: InstallSnapshot) -> Generator[Deferred[Any], Any, None]:
+        """Stream the checkpoint as it is now, which may be newer than the one the core thought of."""
+        if message.to in self._verifying_for:
+            return  # a large one may take longer than the core waits
+        self._verifying_for.add(message.to)
+        try:
+            source, cell = yield self._checkpointer.in_thread(self._open_source)
+        except CheckpointFailed as error:
+            _log.error(
+                "{error}; the snapshot for member {member} is delayed",
+                error=error,
+                member=self._members.number(message.to),
+            )
+            self.finished(message.to, False)
+            if self._store.damage and not self._checkpointer.is_stuck and not self._life.closed:
+                self._checkpointer.begin()
+            return
+        finally:
+            self._verifying_for.discard(message.to)
+        node = self._node
+        if self._life.failed or (node.role, node.term) != (Role.LEADER, message.term):
+            source.close()
+            return
+        snapshot = Snapshot(source.index, source.term, cell.configuration)
+        self._events.snapshot_started(message.to, source.index)
+        self._peers.send_snapshot(message._replace(snapshot=snapshot), source)
+
+    def _open_source(self) -> tuple[CheckpointSource, CellState]:
+        source = self._store.source()
+        cell = CellState.read(source.read)
+        if cell is None:
+            raise CheckpointFailed(f"the checkpoint at index {source.index} has no cluster metadata")
+        return source, cell
+
+    def progressed(self, raft_id: int) -> None:
+        """The member took a part of the snapshot that is streamed to it."""
+        if not self._life.failed:
+            self._node.snapshot_progressed(raft_id)
+
+    def finished(self, raft_id: int, delivered: bool) -> None:
+        """The stream of a snapshot to the member ended."""
+        if not self._life.failed:
+            self._events.snapshot_finished(raft_id, delivered)
+            self._node.snapshot_finished(raft_id, delivered)
+            self._wake()
+
+    # ---- receiving
+
+    @property
+    def is_arriving(self) -> bool:
+        """A snapshot waits for its turn, or is being put in place."""
+        return self._arrival is not None
+
+    def wants(self, message: InstallSnapshot) -> bool:
+        """Whether a state would be of use: not if it is old, or while another one is put in place."""
+        node = self._node
+        if self._life.failed or self._arrival:
+            return False
+        if message.term >= node.term and message.snapshot.index > node.committed_index:
+            return True
+        self._life.guarded(node.step, message)  # whose answer tells the leader what is here already
+        self._wake()
+        return False
+
+    def arrived(self, message: InstallSnapshot, path: str) -> None:
+        """A state is there. The core decides if it takes the place of this member's."""
+        if not self.wants(message):
+            return
+        self._arrival = Arrival(message.snapshot, path)
+        self._life.guarded(self._node.step, message)
+        self._turn()
+        if not self._write_queue.holds_snapshot:
+            self._arrival = None
+
+    def install(self, ready: Ready) -> None:
+        """Put the snapshot's checkpoint in place, then begin the log anew behind it; a crash in between is no harm."""
+        arrival = self._arrival
+        if arrival is None or arrival.snapshot != ready.snapshot:
+            raise LogDamaged(f"the data of snapshot {ready.snapshot} is missing")
+        self.is_replaced = True
+        self._checkpointer.idle.addCallback(
+            lambda _none: self._checkpointer.in_thread(self._store.install, arrival.path)
+        ).addCallback(lambda _none: self._load(ready)).addErrback(self._install_failed)
+
+    @inlineCallbacks
+    def _load(self, ready: Ready) -> Generator[Deferred[Any], Any, None]:
+        """A large state takes seconds to read: nothing is applied or stored meanwhile, but the leader is answered."""
+        with self._store.reading() as stored:
+            read_table = yield self._checkpointer.in_thread(self._machine.read_ahead, stored)
+            if self._life.failed:
+                return
+            self._members.load(read_cell(read_table))
+            self._planner.bootstrap(self._members.cell.founding_roster)
+            self._machine.load(read_table)
+        self.is_replaced = False
+        self._log_thread.append(Restart.behind(ready))
+
+    def _install_failed(self, failure: Failure) -> None:
+        self._life.fail(failure.value or RuntimeError("cannot install the snapshot"))
+
+    def log_restarted(self) -> None:
+        """The log begins after the snapshot, durably: another one may arrive."""
+        self._arrival = None
+
+    def installed(self) -> None:
+        """The core goes on from the snapshot: so do the writes that waited."""
+        self._events.snapshot_installed(self._store.index)
+        self._write_queue.installed()

@@ -1,0 +1,141 @@
+"""The start of a replica: open the data directory and the peer port, join or bootstrap a cluster, recover."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from contextlib import ExitStack
+from typing import Any
+
+from twisted.internet.defer import Deferred, inlineCallbacks
+
+from znoded.config.addresses import is_wildcard
+from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.standing import has_been_member
+from znoded.zab_raft.peers.bootstrap import Found
+from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.peers import PeerHandler, Peers
+from znoded.zab_raft.replica.bootstrap import Seed, seed_origin
+from znoded.zab_raft.replica.machine import Application, StateMachine
+from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.repair import advising, finish_repair, repairing
+from znoded.zab_raft.replica.start import Recovered, enter, recover
+from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.files import Files
+
+#: Make the connections of a member, given who it is, its data directory and whom to tell.
+MakePeers = Callable[[Identity, str, PeerHandler], Peers]
+
+
+class Startup:
+    """`open`, then `enter`. `directory`, `store` and `peers` are there as soon as `open` has got to them.
+
+    `on_outdated(error)`: the cluster requires a feature level that this version does not support.
+    """
+
+    directory: DataDirectory
+    store: Checkpoint
+    peers: Peers
+
+    def __init__(
+        self,
+        options: CellOptions,
+        files: Files,
+        make_peers: MakePeers,
+        handler: PeerHandler,
+        random_below: Callable[[int], int],
+        on_outdated: Callable[[BaseException], None],
+    ) -> None:
+        self._files = files
+        self._make_peers = make_peers
+        self._handler = handler
+        self._random_below = random_below
+        self._on_outdated = on_outdated
+        #: A member with a wildcard address learns its own one in `enter`.
+        self.options = options
+        #: While the member is being repaired.
+        self.floor: LogEnd | None = None
+        self._seed: Seed | None = None
+        self._recovered: Recovered | None = None
+
+    @inlineCallbacks
+    def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
+        """Read the directory, and listen for peers. Fails with `StorageError` or `OSError`, with all closed again."""
+        storage = self.options.storage
+        with advising(self.options), ExitStack() as on_error:
+            self.directory = DataDirectory(
+                storage.data_dir,
+                storage.member,
+                self._files,
+                standalone=self.options.standalone,
+                log_dir=storage.log_dir,
+            )
+            on_error.callback(self.directory.close)
+            with repairing(self.directory, self.options) as self.floor:
+                machine = application.machine
+                self.store = Checkpoint(
+                    self.directory.state_path, self._files, machine.loose_tables, machine.check_loose
+                )
+                on_error.callback(self.store.close)
+                self._seed = self._open_seed(machine)
+                self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler)
+                self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
+                self._recovered = None if self.directory.identity.blank else self._recover(application)
+            if not self.options.standalone:
+                yield self.peers.start()
+            on_error.pop_all()
+
+    @inlineCallbacks
+    def enter(self, application: Application) -> Generator[Deferred[Any], Any, Recovered]:
+        """Fires with what the member begins with. An empty one waits for the others first."""
+        seed, recovered = self._seed, self._recovered
+        self._seed = self._recovered = None
+        if recovered is not None:
+            return recovered
+        if is_wildcard(self.options.own_address):
+            self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
+        table = self.options.table._replace(was_member=has_been_member(self.directory.path))
+        decision = yield self.peers.enter_cell(seed.listed_in(table) if seed else table)
+        if seed and isinstance(decision, Found):
+            seed.bootstrap_cluster(self.options.roster, decision)
+            self.peers.levels.require(self.directory.meta.level)
+        else:
+            if seed:
+                seed.set_aside()
+            enter(self.directory, self.store, decision, self.options.roster)
+        del seed  # it holds a whole state in memory
+        recovered = self._recover(application)
+        self.peers.adopt(self.directory.identity)
+        return recovered
+
+    def look_at_repair(self, node: Node, in_thread: Callable[..., object]) -> None:
+        """End a repair once the member has a state again and its log has reached the floor."""
+        if self.floor is not None and node.applied_index and not node.is_below_floor:
+            self.floor = None
+            in_thread(finish_repair, self.directory)
+
+    def _open_seed(self, machine: StateMachine) -> Seed | None:
+        """The seed in the directory, if it needs the other members; a standalone one becomes a cell at once."""
+        origin = seed_origin(self.directory, self.store, self.options.storage.member, self.options.standalone)
+        if origin is None:
+            return None
+        seed = Seed(self.directory, self.store, machine.offline(), origin)
+        if not self.options.standalone:
+            return seed
+        seed.bootstrap_cluster(Membership(), Found())
+        return None
+
+    def _recover(self, application: Application) -> Recovered:
+        return recover(
+            self.directory,
+            self.store,
+            application.machine,
+            application.membership,
+            self.options.storage.segment_bytes,
+            self.options.tail_bytes,
+            self.options.core,
+            self._random_below,
+            self.floor or NO_FLOOR,
+        )
