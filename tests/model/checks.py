@@ -1,0 +1,54 @@
+"""The searches of the model: their bounds, the rule or assumption that each takes out, and the expected result."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Check(NamedTuple):
+    """`defines` are macros of voters.pml. Without `violates`, the search must be complete and find nothing."""
+
+    defines: str
+    violates: str = ""
+    is_large: bool = False
+
+
+LOST_WRITE = "no_acknowledged_write_is_lost"
+TWO_CLUSTERS = "one_cluster_is_writable"
+
+# Sets of members are bit masks: FOUNDERS=7 is the first three.
+GROW_TO_FIVE = "N=5 FOUNDERS=7 ONLY_GROW CHANGES=1 WIPES=1"
+ONE_TO_THREE = "N=3 FOUNDERS=1 CHANGES=1 WIPES=1 DAMAGES=1"
+TWO_VOTERS = "N=3 FOUNDERS=3 CHANGES=1 DAMAGES=1"
+RECOVER = "N=3 RECOVERIES=1 CHANGES=1 WIPES=1"
+RECOVER_AND_REPAIR = "N=3 RECOVERIES=1 DAMAGES=1"
+SEEDS = "N=4 FOUNDERS=7 OBSERVERS=8 SEEDS WIPES=1"
+
+CHECKS = {
+    "grow_to_five": Check(GROW_TO_FIVE, is_large=True),
+    "five_voters": Check("N=5 CHANGES=1 WIPES=1 ENTRIES=6", is_large=True),
+    "resize": Check("N=3 CHANGES=2 WIPES=1", is_large=True),
+    "one_to_three": Check(ONE_TO_THREE, is_large=True),
+    "two_voters": Check(TWO_VOTERS),
+    "two_voters_both_damaged": Check("N=2 DAMAGES=2 CHANGES=1"),
+    "two_repairs": Check("N=3 DAMAGES=2 WIPES=1 WRITES=2", is_large=True),
+    "recover": Check(RECOVER),
+    "recover_five": Check("N=5 RECOVERIES=1 WIPES=1"),
+    "recover_and_repair": Check(RECOVER_AND_REPAIR),
+    "seeds": Check(SEEDS),
+    # A rule is taken out, within the bounds of a search above.
+    "wiped_member_meets_newcomers": Check(f"{GROW_TO_FIVE} WIPED=4 NO_BINDINGS", LOST_WRITE),
+    "given_up_members_forget": Check("N=3 RECOVERIES=1 GIVEN_UP_IS_FORGOTTEN", TWO_CLUSTERS),
+    "repair_trusts_file_of_one": Check(f"{ONE_TO_THREE} REPAIR_BY_FILE", "repair_follows_the_membership"),
+    "repair_trusts_file_of_three": Check(f"{RECOVER_AND_REPAIR} REPAIR_BY_FILE", "repair_follows_the_membership"),
+    "repair_without_floor": Check(f"{TWO_VOTERS} NO_FLOOR", LOST_WRITE),
+    "two_voters_deadlock": Check(f"{TWO_VOTERS} NO_PARTNER", "repair_does_not_deadlock"),
+    "partner_needs_no_log": Check(f"{TWO_VOTERS} PARTNER_FROM_NOTHING", LOST_WRITE),
+    "rehearsal_outranks_real_data": Check(f"{SEEDS} HIGHEST_SEED_WINS", LOST_WRITE),
+    "copy_outranks_real_data": Check(f"{SEEDS} STANDALONES_ARE_RANKED", LOST_WRITE),
+    "late_seed_is_set_aside": Check(f"{SEEDS} LATE_SEED_JOINS", "newest_seed_is_kept"),
+    "zxids_do_not_jump": Check(f"{RECOVER} NO_JUMP", "tokens_only_grow"),
+    # An assumption is taken out: these are limits of the product.
+    "all_founders_wiped": Check(f"{ONE_TO_THREE} FOUNDERS_ALL_WIPED", TWO_CLUSTERS),
+    "survivor_unreachable": Check("N=3 RECOVERIES=1 SURVIVOR_UNREACHABLE", TWO_CLUSTERS),
+}
