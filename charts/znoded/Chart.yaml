@@ -1,0 +1,7 @@
+apiVersion: v2
+name: znoded
+description: A coordination service for ZooKeeper clients
+type: application
+version: 0.4.0
+appVersion: "0.4.0"
+kubeVersion: ">=1.25.0-0"

@@ -1,0 +1,235 @@
+"""What the entry point makes of the variables and volumes of ZooKeeper's image. No server is started."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.migrate.files import unpack
+from tests.server_process import ROOT
+from znoded.config import load_zoo_cfg
+from znoded.container import ContainerError, probes, start, user, volumes
+
+THREE = "server.1=zoo1:2888:3888{0} server.2={1}:2888:3888{0}\n server.3=zoo3:2888:3888{0}\n"
+ANONYMOUS = "/var/lib/docker/volumes/" + "0f" * 32 + "/_data"
+NAMED = "/var/lib/docker/volumes/app_zoo/_data"
+
+
+@pytest.fixture(autouse=True)
+def root(tmp_path, monkeypatch):
+    """The container's directories, mount table and user are the test's."""
+    root = tmp_path.resolve()
+    names = {"CONF": "conf", "DATA": "data", "DATA_LOG": "datalog", "LOG": "logs"}
+    environment = {f"ZOO_{name}_DIR": str(root / folder) for name, folder in names.items()}
+    for path in environment.values():
+        os.mkdir(path)
+    monkeypatch.setattr(os, "environ", {**environment, "TMPDIR": str(root)})
+    monkeypatch.setattr(user, "leave_root", lambda *arguments: None)
+    monkeypatch.setattr(volumes, "MOUNT_TABLE", str(root / "mountinfo"))
+    monkeypatch.setattr(volumes, "FORMER_DATA_DIR", str(root / "former" / "data"))
+    monkeypatch.setattr(volumes, "OTHER_IMAGES", (volumes.FORMER_DATA_DIR, f"{root}/other/*"))
+    return root
+
+
+def configured(**variables):
+    os.environ.update(variables)
+    (option,) = start.prepare_server([])
+    return load_zoo_cfg(option.removeprefix("--zoo-cfg="))[0]
+
+
+def mount(root, **sources):
+    lines = [f"1 1 8:1 {source} {root / name} rw - ext4 /dev/sda1 rw\n" for name, source in sources.items()]
+    (root / "mountinfo").write_text("".join(lines))
+
+
+def test_without_variables_it_is_a_standalone_server_on_every_interface(root, capsys):
+    config = configured()
+    assert (config.data_dir, config.log.dir) == (str(root / "data"), str(root / "datalog"))
+    assert (config.client.listen, config.admin.listen, config.tick_ms) == (("tcp:2181",), "tcp:8080", 2000)
+    assert not config.cell.members
+    assert configured() == config
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize("own_host", ["zoo2", "0.0.0.0"])
+@pytest.mark.parametrize("ending", ["", ";2181", ";0.0.0.0:2181", ":participant;2181"])
+@pytest.mark.parametrize("quote", ["", '"'])
+def test_the_usual_forms_of_zoo_servers(own_host, ending, quote):
+    config = configured(ZOO_MY_ID="2", ZOO_SERVERS=quote + THREE.format(ending, own_host) + quote)
+    assert (config.member, config.client.listen) == (2, ("tcp:2181",))
+    assert [each.peer for each in config.cell.members.values()] == ["zoo1:2888", f"{own_host}:2888", "zoo3:2888"]
+
+
+@pytest.mark.parametrize(
+    ("variables", "endpoint"),
+    [
+        ({"ZOO_MY_ID": "7"}, "tcp:2181"),
+        ({"ZOO_PORT": "2182"}, "tcp:2182"),
+        ({"ZOO_PORT": "tcp://127.0.0.1:2999", "ZOO_SERVICE_HOST": "127.0.0.1"}, "tcp:2181"),
+        ({"ZOO_PORT": "2182", "ZOO_SERVERS": THREE.format("", "zoo2")}, "tcp:2182"),
+        ({"ZOO_PORT": "2182", "ZOO_SERVERS": THREE.format(";2183", "zoo2")}, "tcp:2183"),
+        ({"ZOO_CFG_EXTRA": "clientPort=2184", "ZOO_SERVERS": "", "ZOO_TICK_TIME": ""}, "tcp:2184"),
+    ],
+)
+def test_the_client_port(variables, endpoint, capsys):
+    assert configured(**variables).client.listen == (endpoint,)
+    assert capsys.readouterr().err == ""
+
+
+def test_the_other_variables_and_jvm_flags(root):
+    config = configured(
+        ZOO_TICK_TIME="500",
+        ZOO_MAX_CLIENT_CNXNS="0",
+        ZOO_STANDALONE_ENABLED="false",
+        ZOO_4LW_COMMANDS_WHITELIST="srvr, mntr, ruok",
+        ZOO_CFG_EXTRA="reconfigEnabled=true\nmaxSessionTimeout=9000 audit.enable=true",
+        JVMFLAGS="-Xmx1g -Djute.maxbuffer=4000000 -Dzookeeper.admin.serverAddress=127.0.0.1",
+        SERVER_JVMFLAGS="-Dzookeeper.auditlog.file=audit.log",
+    )
+    assert (config.tick_ms, config.limits.connections_per_address, config.session_timeout_max_ms) == (500, 0, 9000)
+    assert (list(config.cell.members), config.tree.reconfig, config.limits.frame_bytes) == ([1], True, 4_000_000)
+    assert set(config.words.allow) == {"srvr", "mntr", "ruok"}
+    assert (config.admin.listen, config.audit.file) == ("tcp:8080:interface=127.0.0.1", str(root / "logs/audit.log"))
+
+
+def test_the_admin_server_can_be_switched_off():
+    assert not configured(ZOO_ADMINSERVER_ENABLED="false").admin.listen
+
+
+@pytest.mark.parametrize(
+    ("variables", "message"),
+    [
+        ({"ZOO_MY_ID": "zoo1"}, "ZOO_MY_ID"),
+        ({"ZOO_MY_ID": "4", "ZOO_SERVERS": THREE.format(";2181", "zoo2")}, "4 is not in"),
+        ({"ZOO_SERVERS": "zoo1:2888:3888,zoo2:2888:3888"}, "must have the form"),
+        ({"ZOO_SERVERS": "server.1=zoo1:2888:3888 zoo2:2888:3888"}, "must have the form"),
+        ({"ZOO_SERVERS": "server.1=zoo1:2888:3888,server.2=zoo2:2888:3888"}, "server.1"),
+        ({"ZOO_TICK_TIME": "soon"}, "tickTime"),
+        ({"ZOO_CFG_EXTRA": "sslQuorum = true"}, "no blank"),
+        ({"ZOO_ENABLE_AUTH": "yes"}, "Bitnami"),
+        ({"ZOOKEEPER_SERVERS": "a:2888:3888;b:2888:3888"}, "Confluent"),
+        ({"JVMFLAGS": "-Dzookeeper.authProvider.1=org.example.Mine"}, "not supported"),
+    ],
+)
+def test_a_refused_value_is_named_and_leaves_nothing_in_the_volumes(root, variables, message):
+    with pytest.raises(ContainerError, match=message):
+        configured(**variables)
+    assert [*(root / "conf").iterdir(), *(root / "data").iterdir()] == []
+
+
+def test_a_variable_without_effect_is_logged(capsys):
+    configured(ZOO_LOG4J_PROP="INFO,ROLLINGFILE", ZOO_ENABLE_AUTH="no")
+    assert capsys.readouterr().err == "znoded: ZOO_ENABLE_AUTH has no effect\nznoded: ZOO_LOG4J_PROP has no effect\n"
+
+
+def test_files_that_exist_win_over_the_variables_and_the_log_says_so(root, capsys):
+    text = f"dataDir={root}/data\n" + THREE.format(";2181", "zoo2").replace(" ", "\n")
+    (root / "conf/zoo.cfg").write_text(text)
+    (root / "data/myid").write_text("3\n")
+    config = configured(ZOO_MY_ID="2", ZOO_TICK_TIME="500")
+    assert (config.member, config.tick_ms, config.admin.listen) == (3, 3000, "tcp:8080")
+    assert (root / "conf/zoo.cfg").read_text() == text
+    log = capsys.readouterr().err
+    assert "in place of ZOO_TICK_TIME" in log
+    assert "in place of ZOO_MY_ID" in log
+
+
+def test_a_shell_can_add_to_zoo_cfg_before_the_start(root):
+    start.prepare_program("sh", [])
+    with (root / "conf/zoo.cfg").open("a") as file:
+        file.write("maxCnxns=77\n")
+    assert configured().limits.connections == 77
+
+
+def test_java_env_counts_where_conf_cannot_be_written(root, monkeypatch):
+    def create(path, text, undo, real=start._create):
+        if Path(path).parent == root / "conf":
+            raise PermissionError(path)
+        real(path, text, undo)
+
+    monkeypatch.setattr(start, "_create", create)
+    (root / "conf/java.env").write_text("JVMFLAGS=-Djute.maxbuffer=5000000\n")
+    assert configured().limits.frame_bytes == 5_000_000
+    assert configured(ZOO_TICK_TIME="500").tick_ms == 500
+
+
+@pytest.mark.parametrize(
+    ("sources", "is_apart"),
+    [
+        ({"data": NAMED, "datalog": ANONYMOUS}, False),
+        ({"data": "/srv/zookeeper"}, False),
+        ({"data": NAMED, "datalog": "/"}, True),
+        ({"data": ANONYMOUS, "datalog": ANONYMOUS}, True),
+    ],
+)
+def test_the_log_does_not_go_where_it_would_be_lost_without_the_data(root, sources, is_apart):
+    mount(root, **sources)
+    assert configured().log.dir == (str(root / "datalog") if is_apart else None)
+
+
+def put_zookeeper_data(root, data, log):
+    data_dir, log_dir, _ = unpack("3.9.5-snappy-fuzzy", root / "unpacked")
+    for source, target in (data_dir, root / data), (log_dir, root / log):
+        target.mkdir(parents=True, exist_ok=True)
+        (source / "version-2").rename(target / "version-2")
+
+
+def test_zookeepers_log_is_imported_also_from_an_anonymous_volume(root, capsys):
+    mount(root, data=NAMED, datalog=ANONYMOUS)
+    put_zookeeper_data(root, "data", "datalog")
+    assert configured().log.dir == str(root / "datalog")
+    assert "is not on a named volume" in capsys.readouterr().err
+
+
+def test_a_volume_with_zookeepers_snapshots_and_logs_together_is_imported_whole(root):
+    unpack("3.9.5-plain", root)
+    assert configured().log.dir is None
+
+
+def test_it_does_not_start_empty_beside_another_images_data(root):
+    put_zookeeper_data(root, "other/data", "other/log")
+    with pytest.raises(ContainerError, match=r"there is data in .*other/data and .*other/log"):
+        configured()
+    assert configured(ZOO_DATA_DIR=f"{root}/other/data", ZOO_DATA_LOG_DIR=f"{root}/other/log")
+
+
+def test_a_mounted_zoo_cfg_does_not_pass_over_the_volumes_silently(root, capsys):
+    put_zookeeper_data(root, "data", "datalog")
+    (root / "conf/zoo.cfg").write_text(f"dataDir={root}/elsewhere\nclientPort=2181\n")
+    with pytest.raises(ContainerError, match="would start empty"):
+        configured()
+    (root / "elsewhere/meta").touch()
+    configured()
+    assert "is not served" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_the_volume_of_the_former_image_is_used(root, is_empty):
+    (root / "former/data").mkdir(parents=True)
+    assert start.prepare_server([])[0].startswith("--zoo-cfg")
+    (root / "conf/zoo.cfg").unlink()
+    if is_empty:
+        mount(root, former=NAMED)
+    else:
+        (root / "former/data/meta").touch()
+    assert start.prepare_server([]) == [f"--data-dir={root}/former/data", "--client=tcp:2181"]
+    if not is_empty:
+        with pytest.raises(ContainerError, match="would start empty"):
+            configured(ZOO_TICK_TIME="500")
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_the_compose_file_makes_each_service_the_member_with_its_name(number):
+    service = yaml.safe_load((ROOT / "conf/compose.yaml").read_text())["services"][f"zoo{number}"]
+    config = configured(**service["environment"])
+    assert (config.cell.members[config.member].peer, len(config.cell.members)) == (f"{service['hostname']}:2888", 3)
+    assert config.client.listen == ("tcp:2181",)
+
+
+def test_zk_cli_only_reads():
+    assert probes.zk_cli_arguments(["-server", "zoo:2182", "ls", "/"]) == ["ls", "/", "--hosts", "zoo:2182"]
+    with pytest.raises(ContainerError, match="takes only"):
+        probes.zk_cli_arguments(["deleteall", "/app"])
