@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from bench.driver import Relay
 from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError, four_letter_word
 from bench.znoded import Znoded
 from bench.zookeeper import HEAP_MB, ZooKeeper
@@ -16,16 +17,19 @@ FOLLOWS = b"Mode: follower"
 
 
 class Cell:
-    """Servers that are started and stopped together, and loaded as one."""
+    """Servers that are started and stopped together, and loaded as one. With a `relay`, they talk through it."""
 
-    def __init__(self, members: Sequence[Server]) -> None:
+    def __init__(self, members: Sequence[Server], relay: Relay | None = None) -> None:
         self.name = members[0].name
         self.knows_serializable = members[0].knows_serializable
         self.ports = [member.client_port for member in members]
         self.members = members
+        self.relay = relay
 
     def start(self) -> None:
         """Return once every member serves clients, and one of them leads."""
+        if self.relay:
+            self.relay.start()
         for member in self.members:
             member.launch()
         for member in self.members:
@@ -53,6 +57,8 @@ class Cell:
         """End all of them in an orderly way."""
         for member in self.members:
             member.stop()
+        if self.relay:
+            self.relay.stop()
 
 
 class ZnodedMember(Znoded):
@@ -69,6 +75,8 @@ class ZnodedMember(Znoded):
         self.peer_address = f"{LOOPBACK}:{peer_ports[number - 1]}"
         self._client_ports = client_ports
         self._peer_ports = peer_ports
+        #: Where it listens for the others, if its peer port is a relay's.
+        self.listen_port: int | None = None
 
     def configuration(self) -> str:
         tables = (
@@ -76,7 +84,8 @@ class ZnodedMember(Znoded):
             f'role = "{"voter" if number <= MEMBERS else "learner"}"\n'
             for number, (client, peer) in enumerate(zip(self._client_ports, self._peer_ports, strict=True), 1)
         )
-        return f"member = {self._number}\n{super().configuration()}{''.join(tables)}"
+        listen = f'[cell]\nlisten = "tcp:{self.listen_port}:interface={LOOPBACK}"\n' if self.listen_port else ""
+        return f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}"
 
 
 class ZooKeeperMember(ZooKeeper):
@@ -94,24 +103,43 @@ class ZooKeeperMember(ZooKeeper):
         return f"{super().configuration()}initLimit=10\nsyncLimit=5\n{self._servers}"
 
 
-def znoded_cell(directory: Path, ports: Iterator[int]) -> Cell:
-    """A cell that takes three ports for each member, below this directory."""
+def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cell:
+    """A cell that takes three ports for each member, below this directory.
+
+    `relayed` takes a fourth. The membership then names only the relay's ports, so no member can bypass it.
+    """
     client_ports, peer_ports, admin_ports = ([next(ports) for _ in range(MEMBERS)] for _ in range(3))
-    return Cell(
-        [
-            ZnodedMember(directory / str(number), number, client_ports, peer_ports, admin)
-            for number, admin in enumerate(admin_ports, 1)
-        ]
-    )
+    members = [
+        ZnodedMember(directory / str(number), number, client_ports, peer_ports, admin)
+        for number, admin in enumerate(admin_ports, 1)
+    ]
+    if not relayed:
+        return Cell(members)
+    routes = {port: next(ports) for port in peer_ports}
+    for member, port in zip(members, routes.values(), strict=True):
+        member.listen_port = port
+    return Cell(members, Relay(routes))
 
 
-def zookeeper_cell(jars: Path, directory: Path, ports: Iterator[int], heap_mb: int = HEAP_MB) -> Cell:
-    """An ensemble that takes three ports for each member, below this directory."""
-    client_ports = [next(ports) for _ in range(MEMBERS)]
-    servers = "".join(f"server.{number}={LOOPBACK}:{next(ports)}:{next(ports)}\n" for number in range(1, MEMBERS + 1))
-    return Cell(
-        [
-            ZooKeeperMember(jars, directory / str(number), number, port, servers, heap_mb)
-            for number, port in enumerate(client_ports, 1)
-        ]
-    )
+def zookeeper_cell(
+    jars: Path, directory: Path, ports: Iterator[int], heap_mb: int = HEAP_MB, relayed: bool = False
+) -> Cell:
+    """An ensemble that takes three ports for each member, below this directory.
+
+    `relayed` takes a fourth. A server listens where its own line says, so only the others' lines name the relay.
+    The election ports, which are silent while there is a leader, stay direct.
+    """
+    client_ports, quorum_ports, election_ports = ([next(ports) for _ in range(MEMBERS)] for _ in range(3))
+    routes = {next(ports) if relayed else port: port for port in quorum_ports}
+
+    def servers(own: int) -> str:
+        return "".join(
+            f"server.{number}={LOOPBACK}:{routes[port] if number == own else port}:{election}\n"
+            for number, (port, election) in enumerate(zip(routes, election_ports, strict=True), 1)
+        )
+
+    members = [
+        ZooKeeperMember(jars, directory / str(number), number, port, servers(number), heap_mb)
+        for number, port in enumerate(client_ports, 1)
+    ]
+    return Cell(members, Relay(routes) if relayed else None)

@@ -1,4 +1,4 @@
-"""Builds the load drivers and the null server with `cc`, and runs them."""
+"""Builds the load drivers, the null server and the relay with `cc`, and runs them."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from typing import Any, Self
 SOURCES = Path(__file__).resolve().parent
 CACHE = SOURCES.parent / ".cache" / "bench"
 FLAGS = ("-O2", "-Wall", "-Wextra", "-std=gnu11", "-pthread")
+TLS_FLAGS = ("-DTLS", "-lssl", "-lcrypto")
 LOOPBACK = "127.0.0.1"
 
 #: What the driver prints: requests, requests_per_s, p50_ms, p99_ms, max_ms, failed, driver_cpu_share and so on.
@@ -28,9 +29,9 @@ class DriverError(Exception):
     """The driver could not be built, or a run of it failed; the message is what it said."""
 
 
-def build(name: str) -> Path:
-    """The program made of NAME.c, compiled anew when it or a header is newer."""
-    source, program = SOURCES / f"{name}.c", CACHE / name
+def build(name: str, tls: bool = False) -> Path:
+    """The program made of NAME.c, compiled anew when it or a header is newer. `tls` needs OpenSSL's headers."""
+    source, program = SOURCES / f"{name}.c", CACHE / (f"{name}-tls" if tls else name)
     newest = max(path.stat().st_mtime for path in (source, *SOURCES.glob("*.h")))
     if program.exists() and program.stat().st_mtime >= newest:
         return program
@@ -39,16 +40,17 @@ def build(name: str) -> Path:
         raise DriverError("no `cc` on the PATH: install a C compiler (Debian: gcc and libc6-dev)")
     CACHE.mkdir(parents=True, exist_ok=True)
     unfinished = program.with_suffix(".new")
-    made = subprocess.run([compiler, *FLAGS, "-o", unfinished, source, "-lm"], capture_output=True, text=True)
+    command = [compiler, *FLAGS, "-o", str(unfinished), str(source), "-lm", *(TLS_FLAGS if tls else ())]
+    made = subprocess.run(command, capture_output=True, text=True)
     if made.returncode != 0:
         raise DriverError(f"{source} does not compile:\n{made.stderr}")
     unfinished.replace(program)  # a compiler that was interrupted leaves an empty file
     return program
 
 
-def load(ports: Ports, mode: str, **options: float | str) -> Result:
+def load(ports: Ports, mode: str, tls: bool = False, /, **options: float | str) -> Result:
     """Run the driver in a mode against loopback ports, with its options by name (`warm_up=0` is `--warm-up 0`)."""
-    return _run(f"load {mode} {options}", _command("load", ports, options, mode))
+    return _run(f"load {mode} {options}", _command("load", ports, options, mode, tls=tls))
 
 
 def steady(ports: Ports, **options: float | str) -> Result:
@@ -157,7 +159,39 @@ class NullServer:
         self._process.communicate()
 
 
-def _command(program: str, ports: Ports, options: dict[str, float | str], *mode: str) -> list[str]:
+class Relay:
+    """Forwards each port of `routes` to its target on the loopback interface, at first without a delay."""
+
+    def __init__(self, routes: dict[int, int]) -> None:
+        self._routes = [f"{port}:{target}" for port, target in routes.items()]
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        self._process = subprocess.Popen(
+            [build("relay"), *self._routes], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+        )
+        self._wait_until_ready()
+
+    def delay(self, round_trip_ms: float) -> None:
+        """From now on, hold back what passes in either direction for half of this time."""
+        assert self._process is not None
+        assert self._process.stdin is not None
+        self._process.stdin.write(f"{round_trip_ms}\n".encode())
+        self._wait_until_ready()
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.communicate()
+            self._process = None
+
+    def _wait_until_ready(self) -> None:
+        assert self._process is not None
+        assert self._process.stdout is not None
+        if not self._process.stdout.readline():
+            raise DriverError(f"the relay for {' '.join(self._routes)} has ended")
+
+
+def _command(program: str, ports: Ports, options: dict[str, float | str], *mode: str, tls: bool = False) -> list[str]:
     pairs = (pair for name, value in options.items() for pair in (f"--{name.replace('_', '-')}", str(value)))
     addresses = ",".join(f"{LOOPBACK}:{port}" for port in ([ports] if isinstance(ports, int) else ports))
-    return [str(build(program)), addresses, *mode, *pairs]
+    return [str(build(program, tls)), addresses, *mode, *pairs]

@@ -14,6 +14,8 @@
  *   sessions   open --connections new sessions, --depth of them at a time
  *   hold       open --connections sessions, print the line, and keep them alive until standard input ends
  *
+ * Compiled with -DTLS, it speaks TLS on every connection.
+ *
  * With --serializable 1 every session asks znoded, by its own means, for reads that its member answers without asking the others.
  *
  * Each connection keeps --depth requests in flight: it sends a new one for each reply. A duration runs from the moment a request is
@@ -26,6 +28,7 @@
 #include "command_line.h"
 #include "histogram.h"
 #include "requests.h"
+#include "transport.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -56,6 +59,7 @@ static struct {
 
 struct connection {
     int fd;
+    transport transport;
     int number; /* counted over all threads */
     uint32_t armed; /* epoll events asked for */
     bool has_session, closing, used;
@@ -160,12 +164,12 @@ static void arm(struct worker *w, struct connection *c, uint32_t events) {
 static void flush(struct worker *w, struct connection *c) {
     struct buffer *out = &c->out;
     while (out->start < out->end) {
-        ssize_t sent = send(c->fd, out->bytes + out->start, out->end - out->start, MSG_NOSIGNAL);
+        ssize_t sent = transport_send(c->transport, out->bytes + out->start, out->end - out->start);
         if (sent < 0 && errno != EAGAIN && !c->closing) die_errno("load: send");
         if (sent < 0) break;
         out->start += (size_t)sent;
     }
-    arm(w, c, out->start < out->end ? EPOLLIN | EPOLLOUT : EPOLLIN);
+    arm(w, c, out->start < out->end && !transport_awaits_input(c->transport) ? EPOLLIN | EPOLLOUT : EPOLLIN);
 }
 
 static void send_more(struct worker *w, struct connection *c, uint64_t now) {
@@ -186,6 +190,7 @@ static void start_session(struct worker *w, struct connection *c) {
     c->sent_ns[0] = now_ns();
     struct sockaddr_in *server = &options.servers.addresses[c->number % options.servers.count];
     if (connect(c->fd, (struct sockaddr *)server, sizeof *server) && errno != EINPROGRESS) die_errno("load: connect");
+    c->transport = transport_open(c->fd);
     put_connect(&c->out, 0, (int32_t)options.session_timeout_ms, 0, no_password);
     w->opening++;
     flush(w, c);
@@ -253,12 +258,12 @@ static void on_readable(struct worker *w, struct connection *c) {
     if (have) memcpy(w->scratch, c->rest.bytes + c->rest.start, have);
     c->rest.start = c->rest.end = 0;
     errno = 0;
-    ssize_t got = recv(c->fd, w->scratch + have, sizeof w->scratch - have, 0);
-    if (got <= 0) {
+    ssize_t got = transport_recv(c->transport, w->scratch + have, sizeof w->scratch - have);
+    if (got <= 0 && errno != EAGAIN) {
         on_closed(w, c);
         return;
     }
-    have += (size_t)got;
+    if (got > 0) have += (size_t)got;
     uint64_t now = now_ns();
     size_t at = 0;
     while (have - at >= 4) {
@@ -623,6 +628,7 @@ static void parse_options(int argc, char **argv) {
 int main(int argc, char **argv) {
     parse_options(argc, argv);
     make_frames();
+    transport_init();
     make_room_for_files((int)options.connections);
     int threads = (int)options.threads;
     struct worker *workers[64];

@@ -22,21 +22,23 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from functools import partial
-from itertools import count
+from itertools import count, groupby
 from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
 from bench.cell import Cell, znoded_cell, zookeeper_cell
-from bench.driver import CACHE, DriverError, NullServer, Ports, Result, load
+from bench.driver import CACHE, DriverError, NullServer, Result, build, load
 from bench.fetch_zookeeper import fetch, find_jars
+from bench.lock import handovers
 from bench.memory import measure_memory, memory_table
 from bench.open_loop import CELL_OPEN_LOOPS, OPEN_LOOPS, SETTINGS, OpenLoop, open_loop_table
-from bench.server import Server, ServerError
+from bench.server import Server, ServerError, Tls
 from bench.table import table
-from bench.workloads import CELL_WORKLOADS, WORKLOADS, Workload
+from bench.workloads import CELL_WORKLOADS, JVM_WARM_UP, WORKLOADS, Workload
 from bench.znoded import Znoded
 from bench.zookeeper import HEAP_MB, ZooKeeper
+from znoded.testing.certificates import make_certificates
 
 Progress = Callable[[str], None]
 Measured = Server | Cell
@@ -45,6 +47,9 @@ M = TypeVar("M", bound=Measured)
 VALUE_BYTES = 100
 MEMORY_ZNODES = 1_000_000
 MEMORY_SESSIONS = 10_000
+CEILING_S = 0.5
+#: The driver takes no shorter time.
+MIN_RUN_S = 0.1
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -83,11 +88,12 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         choices=[w.name for w in (*WORKLOADS, *CELL_WORKLOADS)] + [w.name for w in (*OPEN_LOOPS, *CELL_OPEN_LOOPS)],
         help="measure this workload only; may be repeated",
     )
+    parser.add_argument("--closed-loop", action="store_true", help="leave out the open-loop workloads")
     parser.add_argument("--rounds", type=int, default=5, help="rounds that count (default 5)")
     parser.add_argument("--seconds", type=float, default=5.0, help="measured seconds of a round (default 5)")
     parser.add_argument("--warm-up", type=float, default=1.0, help="seconds before them that do not count (default 1)")
     parser.add_argument(
-        "--jvm-warm-up", type=float, default=20.0, help="seconds of ZooKeeper's rounds that do not count (default 20)"
+        "--jvm-warm-up", type=float, default=25.0, help="seconds of load for each new ZooKeeper first (default 25)"
     )
     parser.add_argument("--size", type=int, help="bytes of a value (default 100; 1000 in the big tree)")
     parser.add_argument("--threads", type=int, default=1, help="threads of the load driver (default 1)")
@@ -98,7 +104,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--writes", type=int, help="writes a second in an open-loop workload")
     parser.add_argument("--hot-interval", type=float, help="seconds between changes of the key that all sessions watch")
     parser.add_argument(
-        "--port", type=int, default=21890, help="first port to use, of up to 19 in a row (default 21890)"
+        "--port", type=int, default=21890, help="first port to use, of up to 25 in a row (default 21890)"
     )
     parser.add_argument("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     parser.add_argument("--json", type=Path, default=CACHE / "results.json", help="file for every figure")
@@ -111,17 +117,26 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
-def make_servers(directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int) -> list[Server]:
+def make_servers(
+    directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, tls: bool = False
+) -> list[Server]:
     servers: list[Server] = [Znoded(directory / "znoded", next(ports), admin_port=next(ports))]
     if jars is not None:
         servers.append(ZooKeeper(jars, directory / "zookeeper", next(ports), heap_mb))
+    if tls:
+        made, key_store = make_certificates(directory), directory.resolve() / "server.pem"
+        key_store.write_bytes(made.server_key.read_bytes() + made.server_certificate.read_bytes())
+        for server in servers:
+            server.tls = Tls(next(ports), key_store)
     return servers
 
 
-def make_cells(directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int) -> list[Cell]:
-    cells = [znoded_cell(directory / "znoded", ports)]
+def make_cells(
+    directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, relayed: bool = False
+) -> list[Cell]:
+    cells = [znoded_cell(directory / "znoded", ports, relayed)]
     if jars is not None:
-        cells.append(zookeeper_cell(jars, directory / "zookeeper", ports, heap_mb))
+        cells.append(zookeeper_cell(jars, directory / "zookeeper", ports, heap_mb, relayed))
     return cells
 
 
@@ -155,13 +170,23 @@ def machine() -> dict[str, Any]:
 
 
 def measure_workloads(jars: Path | None, options: argparse.Namespace, report: dict[str, Any]) -> None:
-    """Measure and print the closed-loop workloads, then the open-loop ones, each of which has new servers."""
+    """Measure and print the closed-loop workloads, then the open-loop ones.
+
+    Those over TLS, those through a relay and each open-loop one have new servers.
+    """
     make: Callable[..., Sequence[Measured]] = make_cells if options.cell else make_servers
     closed, open_loops = (CELL_WORKLOADS, CELL_OPEN_LOOPS) if options.cell else (WORKLOADS, OPEN_LOOPS)
-    if workloads := [each for each in closed if not options.only or each.name in options.only]:
-        with scratch_servers(make, jars, options) as (servers, null_port):
-            report["speed"] = measure_speed(servers, workloads, null_port, options)
-        print(speed_table(report["speed"]))
+    chosen = (each for each in closed if not options.only or each.name in options.only)
+    for (tls, relayed), workloads in groupby(chosen, lambda each: (each.tls, each.round_trip_ms > 0)):
+        if tls and not options.only and not tls_driver_builds():
+            continue
+        make_these = partial(make, relayed=relayed) if options.cell else partial(make, tls=tls)
+        with scratch_servers(make_these, jars, options) as (servers, null_port):
+            report.setdefault("speed", []).extend(measure_speed(servers, list(workloads), null_port, options))
+    if "speed" in report:
+        print(speed_table(report["speed"]), flush=True)
+    if options.closed_loop:
+        return
     settings = {name: value for name in SETTINGS if (value := getattr(options, name)) is not None}
     for workload in (replace(each, **settings) for each in open_loops if not options.only or each.name in options.only):
         with scratch_servers(make, jars, options, workload.heap_mb) as (servers, _):
@@ -170,15 +195,19 @@ def measure_workloads(jars: Path | None, options: argparse.Namespace, report: di
         print(open_loop_table(report["open_loop"]))
 
 
+def tls_driver_builds() -> bool:
+    try:
+        build("load", tls=True)
+    except DriverError as error:
+        say(f"TLS is not measured: its driver needs OpenSSL's headers (Debian: libssl-dev). {error}")
+        return False
+    return True
+
+
 def measure_rounds(
     servers: Sequence[Measured], title: str, run: Callable[[Measured], Result], options: argparse.Namespace
 ) -> dict[str, list[Result]]:
-    """The rounds of each server by name. They take turns, after one round or more that do not count."""
-    for server in servers:
-        warm_at_s = time.monotonic() + (options.jvm_warm_up if server.name == ZooKeeper.name else 0)
-        run(server)
-        while time.monotonic() < warm_at_s:
-            run(server)
+    """The rounds of each server by name. They take turns."""
     runs: dict[str, list[Result]] = {server.name: [] for server in servers}
     for number in range(1, options.rounds + 1):
         say(f"{title}: round {number} of {options.rounds}")
@@ -193,35 +222,60 @@ def measure_open_loop(servers: Sequence[Measured], workload: OpenLoop, options: 
         say(f"starting and filling {server.name}")
         server.start()
         workload.fill(server.ports)
-    runs = measure_rounds(
-        servers, workload.title, lambda server: workload.run(server.ports, options.seconds, options.warm_up), options
-    )
-    return {**asdict(workload), "runs": runs}
+
+    def run(server: Measured) -> Result:
+        return workload.run(server.ports, options.seconds, options.warm_up)
+
+    for server in servers:
+        warm_at_s = time.monotonic() + (options.jvm_warm_up if server.name == ZooKeeper.name else 0)
+        run(server)
+        while time.monotonic() < warm_at_s:
+            run(server)
+    return {**asdict(workload), "runs": measure_rounds(servers, workload.title, run, options)}
 
 
 def measure_speed(
     servers: Sequence[Measured], workloads: Sequence[Workload], null_port: int, options: argparse.Namespace
 ) -> list[dict[str, Any]]:
-    """For each workload: the runs of each server by name, and one of the null server, the driver's ceiling."""
+    """For each workload: the runs of each server by name, and the driver's ceiling. All or none of them use TLS."""
+    tls = workloads[0].tls
     for server in servers:
         say(f"starting {server.name}")
         server.start()
-        load(server.ports, "fill", size=value_bytes(options), depth=16)
+        load(server.ports, "fill", tls, size=value_bytes(options), depth=16)
+    jvms = [server for server in servers if server.name == ZooKeeper.name]
+    for jvm in jvms if options.jvm_warm_up else ():
+        say(f"warming {jvm.name}")
+        step_s = max(options.jvm_warm_up / len(JVM_WARM_UP), MIN_RUN_S)
+        for step in JVM_WARM_UP:
+            run_on(replace(step, tls=tls), lasting(step_s, options), jvm)
     measured = []
     for workload in workloads:
-        runs = measure_rounds(servers, workload.title, partial(run_on, workload, options), options)
-        with NullServer(null_port, value_bytes(options)) as null_server:
-            ceiling = run_workload(null_server.port, workload, options)
+        run = partial(run_on, workload, options)
+        for jvm in jvms:
+            run(jvm)
         measured.append(
             {
                 "workload": workload.name,
                 "title": workload.title,
                 "goal": workload.goal,
-                "runs": runs,
-                "ceiling": ceiling,
+                "runs": measure_rounds(servers, workload.title, run, options),
+                "ceiling": measure_ceiling(workload, null_port, options),
             }
         )
     return measured
+
+
+def measure_ceiling(workload: Workload, port: int, options: argparse.Namespace) -> Result | None:
+    """A run against the null server, which knows no TLS, no locks and no other members."""
+    if workload.tls or workload.mode == "lock" or workload.round_trip_ms:
+        return None
+    with NullServer(port, value_bytes(options)):
+        return run_workload([port], workload, lasting(CEILING_S, options))
+
+
+def lasting(seconds: float, options: argparse.Namespace) -> argparse.Namespace:
+    return argparse.Namespace(**{**vars(options), "seconds": seconds, "warm_up": 0})
 
 
 def value_bytes(options: argparse.Namespace) -> int:
@@ -229,16 +283,29 @@ def value_bytes(options: argparse.Namespace) -> int:
 
 
 def run_on(workload: Workload, options: argparse.Namespace, server: Measured) -> Result:
-    ports: Ports = server.follower_port() if workload.at_follower and isinstance(server, Cell) else server.ports
-    return run_workload(ports, workload, options, workload.serializable and server.knows_serializable)
+    ports = server.ports
+    if isinstance(server, Cell):
+        if server.relay:
+            server.relay.delay(workload.round_trip_ms)
+        if workload.at:
+            ports = [server.leader().client_port if workload.at == "leader" else server.follower_port()]
+    result = run_workload(ports, workload, options, workload.serializable and server.knows_serializable)
+    if workload.mode == "set" and result["requests"] and result["p50_ms"] < workload.round_trip_ms:
+        raise ServerError(f"{server.name} bypasses the relay: {workload.title} took {result['p50_ms']} ms")
+    return result
 
 
-def run_workload(ports: Ports, workload: Workload, options: argparse.Namespace, serializable: bool = False) -> Result:
+def run_workload(
+    ports: list[int], workload: Workload, options: argparse.Namespace, serializable: bool = False
+) -> Result:
     timing = {"seconds": options.seconds, "warm_up": options.warm_up} if workload.timed else {}
+    if workload.mode == "lock":
+        return handovers(ports, workload.connections, **timing)
     threads = 1 if workload.mode == "fanout" else min(options.threads, workload.connections)
     return load(
         ports,
         workload.mode,
+        workload.tls,
         connections=workload.connections,
         depth=workload.depth,
         size=value_bytes(options),
@@ -249,43 +316,37 @@ def run_workload(ports: Ports, workload: Workload, options: argparse.Namespace, 
 
 
 def speed_table(measured: Sequence[dict[str, Any]]) -> str:
-    """Medians over the rounds; the ratio is znoded's to ZooKeeper's, for p99 the smaller is the better."""
+    """Medians over the rounds. The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios."""
     rows = [
-        [
-            "workload",
-            "znoded /s",
-            "ZooKeeper /s",
-            "ratio",
-            "goal",
-            "znoded p99 ms",
-            "ZooKeeper p99 ms",
-            "ratio",
-            "driver's ceiling /s",
-        ]
+        ["workload", "znoded", "ZooKeeper", "ratio", "range", "goal"]
+        + [f"{quantile}, {name}" for quantile in ("p50", "p99") for name in ("znoded", "ZooKeeper")]
+        + ["driver's ceiling"]
     ]
     for one in measured:
-        ours, theirs = (one["runs"].get(name) for name in ("znoded", "ZooKeeper"))
+        both = [one["runs"].get(name, []) for name in ("znoded", "ZooKeeper")]
         rows.append(
             [
                 one["title"],
-                *compared(ours, theirs, "requests_per_s", ",.0f", one["goal"]),
-                *compared(ours, theirs, "p99_ms", ".2f")[:3],
-                f"{one['ceiling']['requests_per_s']:,.0f}",
+                *medians(both, "requests_per_s", "{:,.0f}/s"),
+                *ratio_and_range(*([run["requests_per_s"] for run in runs] for runs in both)),
+                f"{one['goal']:.1f}" if one["goal"] else "",
+                *medians(both, "p50_ms", "{:.2f} ms"),
+                *medians(both, "p99_ms", "{:.2f} ms"),
+                f"{one['ceiling']['requests_per_s']:,.0f}/s" if one["ceiling"] else "",
             ]
         )
     return table(rows)
 
 
-def compared(
-    ours: list[Result], theirs: list[Result] | None, figure: str, form: str, goal: float | None = None
-) -> list[str]:
-    """Cells: our median, their median, the ratio, the goal."""
-    our_median = median(run[figure] for run in ours)
-    goal_cell = f"{goal:.1f}" if goal else ""
-    if not theirs:
-        return [f"{our_median:{form}}", "", "", goal_cell]
-    their_median = median(run[figure] for run in theirs)
-    return [f"{our_median:{form}}", f"{their_median:{form}}", f"{our_median / their_median:.2f}", goal_cell]
+def medians(both: list[list[Result]], figure: str, form: str) -> list[str]:
+    return [form.format(median(run[figure] for run in runs)) if runs else "" for runs in both]
+
+
+def ratio_and_range(ours: list[float], theirs: list[float]) -> list[str]:
+    if not theirs or not all(theirs):
+        return ["", ""]
+    ratios = [our / their for our, their in zip(ours, theirs, strict=True)]
+    return [f"{median(ours) / median(theirs):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"]
 
 
 def say(line: str) -> None:

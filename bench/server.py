@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 LOOPBACK = "127.0.0.1"
 POLL_INTERVAL_S = 0.01
@@ -20,6 +21,13 @@ LOG_LINES_SHOWN = 20
 
 class ServerError(Exception):
     """A server cannot be started; the message says why, names its log and shows the end of it."""
+
+
+class Tls(NamedTuple):
+    """A second client port, and the PEM file with its key and certificate. Clients show no certificate."""
+
+    port: int
+    key_store: Path
 
 
 class Server:
@@ -37,6 +45,7 @@ class Server:
     def __init__(self, directory: Path, client_port: int, environment: dict[str, str]) -> None:
         self.directory = Path(directory).resolve()
         self.client_port = client_port
+        self.tls: Tls | None = None
         self.environment = {**os.environ, **environment}
         self.log_path = self.directory / "server.log"
         self._process: subprocess.Popen[bytes] | None = None
@@ -54,7 +63,7 @@ class Server:
     @property
     def ports(self) -> list[int]:
         """Where clients reach it."""
-        return [self.client_port]
+        return [self.tls.port if self.tls else self.client_port]
 
     def start(self) -> None:
         """Start the process and return once it serves clients."""

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Literal
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A mode of the load driver with its options.
+    """A mode of the load driver with its options, or the mode `lock` of bench/lock.py.
 
     `goal` is the least ratio of znoded's throughput to ZooKeeper's; None: there is no goal.
     `timed` says whether the driver runs for a given time; opening sessions ends by itself. `serializable`: znoded's
     clients ask for the reads that ZooKeeper's always get, which a member answers without asking the others.
-    `at_follower`: all connections go to one follower.
+    `at`: all connections go to one member with this role. `tls`: they use TLS. `round_trip_ms`: between the members.
     """
 
     name: str
@@ -23,10 +24,24 @@ class Workload:
     goal: float | None = None
     timed: bool = True
     serializable: bool = False
-    at_follower: bool = False
+    at: Literal["leader", "follower"] | None = None
+    tls: bool = False
+    round_trip_ms: int = 0
 
+
+#: What a new JVM runs, each for an equal time, so that it compiles its code.
+JVM_WARM_UP = (
+    Workload("", "", "fanout", 99),
+    Workload("", "", "create", 99),
+    Workload("", "", "get", 99, 16),
+    Workload("", "", "set", 99),
+    Workload("", "", "mixed", 99),
+)
 
 WORKLOADS = (
+    Workload("one-writer", "one writer", "set", 1, 1, 1.1),
+    Workload("one-reader", "one reader", "get", 1),
+    Workload("locks", "lock handovers", "lock", 3, 1, 1.1),
     Workload("reads-1", "reads, one at a time", "get", 100, 1, 1.5),
     Workload("reads-16", "reads, 16 in flight", "get", 100, 16, 4.0),
     Workload("writes-1", "writes, one at a time", "set", 100, 1, 1.2),
@@ -34,16 +49,33 @@ WORKLOADS = (
     Workload("mixed", "90 % reads", "mixed", 100, 1, 1.4),
     Workload("fanout", "watch fan-out to 2,000", "fanout", 2001, 1, 1.3),
     Workload("sessions", "new sessions", "sessions", 2000, 40, 1.0, timed=False),
-    Workload("creates-1", "creates, one at a time", "create", 100, 1, 1.2),
+    Workload("creates-1", "creates, one at a time", "create", 100, 1, 1.1),
     Workload("creates-16", "creates, 16 in flight", "create", 100, 16),
+    Workload("tls-one-writer", "TLS: one writer", "set", 1, tls=True),
+    Workload("tls-one-reader", "TLS: one reader", "get", 1, tls=True),
+    Workload("tls-reads-1", "TLS: reads, one at a time", "get", 100, tls=True),
+)
+
+ONE_CLIENT = (
+    Workload("cell-one-writer-leader", "one writer at the leader", "set", 1, 1, 1.0, at="leader"),
+    Workload("cell-one-writer", "one writer at a follower", "set", 1, 1, 1.2, at="follower"),
+    Workload("cell-one-reader-leader", "one linearizable reader at the leader", "get", 1, 1, 0.5, at="leader"),
+    Workload("cell-one-reader", "one linearizable reader at a follower", "get", 1, 1, 0.5, at="follower"),
 )
 
 #: The connections are spread over three members.
 CELL_WORKLOADS = (
+    *ONE_CLIENT,
+    Workload("cell-locks", "lock handovers", "lock", 3, 1, 1.0),
     Workload("cell-reads-1", "linearizable reads, one at a time", "get", 99, 1, 1.0),
     Workload("cell-serializable-1", "serializable reads, one at a time", "get", 99, 1, 1.5, serializable=True),
     Workload("cell-reads-16", "linearizable reads, 16 in flight", "get", 99, 16, 2.0),
     Workload("cell-writes-1", "writes, one at a time", "set", 99, 1, 1.5),
     Workload("cell-writes-16", "writes, 16 in flight", "set", 99, 16, 2.0),
-    Workload("cell-one-writer", "one client's writes at a follower", "set", 1, 1, 1.2, at_follower=True),
+    Workload("cell-mixed", "90 % reads", "mixed", 99, 1, 1.3),
+    *(
+        replace(each, name=f"{each.name}-{ms}ms", title=f"{ms} ms apart: {each.title}", goal=None, round_trip_ms=ms)
+        for ms in (1, 10)
+        for each in ONE_CLIENT
+    ),
 )

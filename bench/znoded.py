@@ -22,6 +22,11 @@ listen = "tcp:{admin_port}:interface={loopback}"
 [limits]
 connections_per_address = 0
 {limits}"""
+TLS_CONFIGURATION = """\
+[client.tls]
+listen = ["tcp:{port}:interface={loopback}"]
+certificate = {key_store}
+"""
 
 
 class Znoded(Server):
@@ -56,13 +61,17 @@ class Znoded(Server):
 
     def configuration(self) -> str:
         """The text of its configuration file."""
-        return CONFIGURATION.format(
+        text = CONFIGURATION.format(
             data_dir=json.dumps(str(self.data_dir)),
             client_port=self.client_port,
             admin_port=self.admin_port,
             loopback=LOOPBACK,
             limits=self.limits,
         )
+        if self.tls:
+            key_store = json.dumps(str(self.tls.key_store))
+            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=key_store, loopback=LOOPBACK)
+        return text
 
 
 def twistd() -> str:

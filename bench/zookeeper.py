@@ -33,6 +33,15 @@ clientPortAddress={loopback}
 maxClientCnxns=0
 admin.enableServer=false
 """
+#: Only Netty serves TLS, and it then serves the plain port too.
+TLS_CONFIGURATION = """\
+serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
+secureClientPort={port}
+secureClientPortAddress={loopback}
+ssl.keyStore.location={key_store}
+ssl.keyStore.type=PEM
+ssl.clientAuth=none
+"""
 
 
 class ZooKeeper(Server):
@@ -67,7 +76,10 @@ class ZooKeeper(Server):
 
     def configuration(self) -> str:
         """The text of its configuration file."""
-        return CONFIGURATION.format(data_dir=self.data_dir, port=self.client_port, loopback=LOOPBACK)
+        text = CONFIGURATION.format(data_dir=self.data_dir, port=self.client_port, loopback=LOOPBACK)
+        if self.tls:
+            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=self.tls.key_store, loopback=LOOPBACK)
+        return text
 
 
 def java() -> str:
