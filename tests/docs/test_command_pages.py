@@ -36,6 +36,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4
     assert "tolerates 1 more failure" in page.run("znoded status", places)
     page.run("_ZNODED_COMPLETE", places)
+    assert re.fullmatch(r"my token is \d+\n", page.run("ZNODED_TOKEN", places))
     with connected(cell[1].address) as client:
         is_done = threading.Event()
 
@@ -83,8 +84,8 @@ def test_failover_drill(cell):
 
 
 @pytest.mark.slow
-def test_the_probe_outlives_an_outage_and_exports_it(znoded_server):
-    server, address = znoded_server(), f"127.0.0.1:{free_port()}"
+def test_the_probe_outlives_an_outage_and_exports_it(start_server):
+    server, address = start_server(), f"127.0.0.1:{free_port()}"
     with Znoded(server.address).process("drill", "--probe", "--json", "--interval", 0.1, "--listen", address) as probe:
         outcomes = (json.loads(line)["ok"] for line in probe.stdout)
         assert True in outcomes

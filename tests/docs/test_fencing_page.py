@@ -16,12 +16,12 @@ ADDRESS = "127.0.0.1:2181"
 
 
 def test_the_blocks_run_and_do_what_the_page_says(
-    znoded_server: Callable[..., ServerProcess],
+    start_server: Callable[..., ServerProcess],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    server = znoded_server()
+    server = start_server()
     monkeypatch.chdir(tmp_path)
     text = PAGE.read_text()
     names: dict[str, Any] = {}

@@ -24,6 +24,11 @@ def test_the_readme_lists_every_page():
     assert set(re.findall(r"\(docs/([\w-]+\.md)\)", table)) == {page.name for page in DOCS.glob("*.md")}
 
 
+def test_the_site_lists_every_page_once():
+    listed = re.findall(r"[\w-]+\.md$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    assert sorted(listed) == sorted(page.name for page in DOCS.glob("*.md"))
+
+
 def test_troubleshooting_quotes_real_messages():
     nodes = (node for path in SOURCES for node in ast.walk(ast.parse(path.read_text())))
     texts = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
@@ -43,7 +48,8 @@ def test_the_public_names_are_those_that_the_packages_export():
 
 
 def test_architecture_has_the_layers_that_are_enforced():
-    rows = re.findall(r"^\| (\d+) \| `(\w+)", (DOCS / "architecture.md").read_text(), re.MULTILINE)
+    cells = re.findall(r"^\| (\d+) \| ([^|]+)", (DOCS / "architecture.md").read_text(), re.MULTILINE)
+    rows = [(depth, name) for depth, cell in cells for name in re.findall(r"`(\w+)", cell)]
     present = {path.stem for path in (ROOT / "znoded").iterdir()}
     assert set(rows) == {(str(depth), name) for depth, layer in enumerate(LAYERS, 1) for name in layer & present}
 

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shlex
 import shutil
 import subprocess
-import sys
-import time
 import urllib.request
 from collections import defaultdict
-from contextlib import closing, suppress
+from contextlib import closing
 
 import pytest
 from kazoo.client import KazooClient
 
-from tests.server_process import ROOT, TWISTD, ServerProcess, free_port
+from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.command import main
 
 pytestmark = pytest.mark.slow
@@ -26,16 +24,6 @@ PAGE = (ROOT / "docs" / "resizing.md").read_text()
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
 REPLACE, ADD, REMOVE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)
 DEADLINE_S = 60
-
-
-def until(condition):
-    deadline_s = time.monotonic() + DEADLINE_S
-    while True:
-        with suppress(OSError):
-            if condition():
-                return
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
 
 
 class Server(ServerProcess):
@@ -53,28 +41,21 @@ class Server(ServerProcess):
         self.data_dir.mkdir()
         (self.data_dir / "myid").write_text(str(self.number))
 
-    def launch(self):
-        listeners = [
-            f"--client=tcp:{self.port}:interface=127.0.0.1",
-            f"--admin=tcp:{self.admin_port}:interface=127.0.0.1",
-        ]
-        with self.log_path.open("ab") as log:
-            self._process = subprocess.Popen(
-                [sys.executable, "-c", TWISTD, "-n", "--pidfile=", "znoded", f"--zoo-cfg={self.zoo_cfg}", *listeners],
-                env={**os.environ, "PYTHONPATH": str(ROOT)},
-                stdout=log,
-                stderr=log,
-            )
+    def _plugin(self):
+        return ["znoded"]
+
+    def _config_option(self):
+        return f"--zoo-cfg={self.zoo_cfg}"
 
     def members(self):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_port}/members", timeout=5) as answer:
             return json.load(answer)["members"]
 
     def logs(self, text):
-        until(lambda: text in self.log_path.read_text())
+        wait_until(lambda: text in self.log_path.read_text(), ignoring=OSError)
 
     def has(self, path):
-        until(self.serves)
+        wait_until(self.serves, ignoring=OSError)
         with closing(KazooClient(self.address)) as client:
             client.start(DEADLINE_S)
             try:
@@ -83,7 +64,7 @@ class Server(ServerProcess):
                 client.stop()
 
     def create(self, path):
-        until(self.serves)
+        wait_until(self.serves, ignoring=OSError)
         with closing(KazooClient(self.address)) as client:
             client.start(DEADLINE_S)
             client.create(path)
@@ -108,9 +89,9 @@ class Cluster:
     def local(self, text):
         def line(match):
             peer, client = self._peer_ports[match[2]], self._client_ports[int(match[1])]
-            return f"server.{match[1]}=127.0.0.1:{peer}:3888{match[3]};127.0.0.1:{client}"
+            return f"server.{match[1]}=127.0.0.1:{peer}{match[3]};127.0.0.1:{client}"
 
-        return re.sub(r"server\.(\d+)=(\w+)\.example:2888:3888((?::observer)?);2181", line, text)
+        return re.sub(r"server\.(\d+)=(\w+)\.example:2888((?::3888)?(?::observer)?);2181", line, text)
 
     def launch(self, numbers, lines):
         """Stop these members, then start them all with the lines."""
@@ -124,14 +105,17 @@ class Cluster:
     def roll(self, numbers, lines):
         for number in numbers:
             self.launch([number], lines)
-            until(self[number].serves)
+            wait_until(self[number].serves, ignoring=OSError)
 
     def becomes(self, lines, at=1):
         wanted = [
             (int(number), peer, "learner" if observer else "voter")
             for number, peer, observer in re.findall(r"server\.(\d+)=(.*?):3888(:observer)?", self.local(lines))
         ]
-        until(lambda: [(each["number"], each["peer"], each["phase"]) for each in self[at].members()] == wanted)
+        wait_until(
+            lambda: [(each["number"], each["peer"], each["phase"]) for each in self[at].members()] == wanted,
+            ignoring=OSError,
+        )
 
     def run(self, command, at):
         command = self.local(command).replace(":8080", f":{self[at].admin_port}")
@@ -218,7 +202,7 @@ def test_the_operator_token_replaces_adds_and_removes(cluster, capsys):
     cluster[3].wipe()
     cluster[3].launch()
     cluster[3].logs("znoded members replace 3")
-    until(lambda: cluster.run(REPLACE, at) == 0)
+    wait_until(lambda: cluster.run(REPLACE, at) == 0, ignoring=OSError)
     assert cluster[3].has("/kept")
     cluster.becomes(THREE)
     assert cluster.run(ADD, at) == 0
@@ -238,7 +222,7 @@ def test_reconfig_rewrites_the_dynamic_file_at_each_member_that_can(cluster):
     from_zero = THREE.replace("server.3=zk3", "server.0=zk0")
     cluster.launch([0, 1, 2], from_zero)
     cluster[2].zoo_cfg.chmod(0o400)
-    until(cluster[1].serves)
+    wait_until(cluster[1].serves, ignoring=OSError)
     (code,) = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
     names = {"KazooClient": KazooClient}
     exec(cluster.local(code).replace("zk1.example:2181", cluster[1].address), names)
@@ -246,7 +230,7 @@ def test_reconfig_rewrites_the_dynamic_file_at_each_member_that_can(cluster):
     names["client"].stop()
     names["client"].close()
     dynamic = f"{cluster[0].zoo_cfg}.dynamic.{text.decode().rpartition('version=')[2]}"
-    until(lambda: f"dynamicConfigFile={dynamic}\n" in cluster[0].zoo_cfg.read_text())
+    wait_until(lambda: f"dynamicConfigFile={dynamic}\n" in cluster[0].zoo_cfg.read_text(), ignoring=OSError)
     with open(dynamic) as file:
         assert re.findall(r"server\.(\d)=.*:participant;", file.read()) == ["0", "1", "2", "4"]
     cluster[2].logs("cannot rewrite the dynamic configuration")

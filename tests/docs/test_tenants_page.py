@@ -17,8 +17,8 @@ SUPER = "--auth", "digest:super:pw"
 
 
 @pytest.fixture
-def server(znoded_server):
-    return znoded_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
+def server(start_server):
+    return start_server(f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
 
 
 def test_the_example_policy_is_valid():
@@ -63,8 +63,8 @@ def test_mistakes_get_one_line_and_change_nothing(server):
 
 
 @pytest.mark.slow
-def test_kazoo_keeps_its_connection_while_a_write_waits_longer_than_its_session_timeout(znoded_server):
-    server = znoded_server(f'tick_ms = 500\n[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
+def test_kazoo_keeps_its_connection_while_a_write_waits_longer_than_its_session_timeout(start_server):
+    server = start_server(f'tick_ms = 500\n[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
     with connected(server.address, auth_data=[("digest", "super:pw")]) as client:
         client.create("/t")
         client.create("/zookeeper/tenants/t", json.dumps({"writes_per_second": 1 / 11}).encode(), makepath=True)
