@@ -8,6 +8,7 @@ IS_USABLE := import ensurepip, sys; sys.exit(sys.version_info < (3, 11))
 PYTHON ?= $(shell /usr/bin/python3 -c '$(IS_USABLE)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
 # Where `make interop` installs programs that Debian does not have.
 TOOLS := .cache/tools
+HELM := .cache/helm
 KILLS ?= 200
 PAUSES ?= 50
 CUTS ?= 50
@@ -15,6 +16,10 @@ PROXY_FAULTS ?= 100
 SEEDS ?= 1000
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
+LOGS ?= 200
+CONSUMERS ?= solr clickhouse spark zuul tooz
+# The newest Python that znoded supports, which `make replay` compares with.
+NEWEST := .cache/python-3.14
 # Many tests wait for servers, so there is one worker more than there are processors.
 PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 1)) --dist=worksteal
 PYTEST = $(BIN)/python -m pytest $(PARALLEL)
@@ -24,7 +29,7 @@ AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py test
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/migrate/test_data_dir.py
 
 .DEFAULT_GOAL := help
-.PHONY: help run test oldest lint bench interop crash drill sim fencing mutants news
+.PHONY: help run test oldest lint bench interop helm containers consumers migration crash drill partitions sim replay fencing mutants model docs news dist hooks
 
 help: ## this list
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -39,7 +44,7 @@ test: $(VENV)/installed-test ## the tests that need nothing but Python
 oldest: $(BIN)/python ## a member, a cluster, the API and the recipes, from a wheel, with the oldest libraries that are declared
 	$(PYTHON) -m venv --clear $(VENV)-oldest
 	$(BIN)/python -m tests.lower_bounds > $(VENV)-oldest/bounds.txt
-	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' hypothesis pytest-twisted pytest-xdist
+	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' hypothesis pytest-timeout pytest-twisted pytest-xdist
 	diff --recursive conf $(VENV)-oldest/share/znoded/conf
 	$(VENV)-oldest/bin/python -m pytest $(PARALLEL) -W ignore::DeprecationWarning $(AT_OLDEST)
 
@@ -48,11 +53,22 @@ lint: $(VENV)/installed-lint ## types and style
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy --strict
 
-interop: $(VENV)/installed-interop ## foreign clients, those that are installed; see tests/interop/README.md
+interop: $(VENV)/installed-interop helm ## foreign clients, those that are installed; see tests/interop/README.md
 	if command -v micromamba >/dev/null && ! [ -e $(TOOLS)/bin/minio ]; then \
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(TOOLS) --channel conda-forge minio-server; fi
 	if command -v npm >/dev/null; then npm ci --silent --prefix tests/interop/clients/node; fi
 	$(PYTEST) --dist=loadfile -m interop tests/interop tests/fencing
+
+helm:
+	if command -v micromamba >/dev/null && ! [ -e $(HELM)/bin/helm ]; then \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(HELM) --channel conda-forge kubernetes-helm; fi
+
+containers: $(VENV)/installed-test helm ## as root: the image, the chart's commands and the systemd unit; see docs/deployment.md
+	$(BIN)/python -m tests.container.base
+	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
+
+migration: $(VENV)/installed-interop ## znoded migrate run with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper
+	$(BIN)/python -m pytest -s -m interop tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
 
 crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 says how often the server is killed
 	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
@@ -61,11 +77,21 @@ crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 s
 drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100
 	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS)
 
+partitions: $(VENV)/installed-test ## packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
+	$(BIN)/python -m tests.partitions $(SCENARIOS)
+	$(BIN)/python -m tests.partitions --workers 1 --tls $(SCENARIOS)
+
 sim: $(VENV)/installed-test ## simulated cells under trouble, cores and whole members; SEEDS=1000 says how many, new ones each time
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m pytest -m slow tests/simulation
+
+replay: $(VENV)/installed-test ## LOGS=200 generated logs give one state in all processes; with micromamba, on the newest Python too
+	if command -v micromamba >/dev/null && ! [ -e $(NEWEST)/installed ]; then \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.14 pip && \
+		$(NEWEST)/bin/python -m pip install --quiet fastcrc lmdb && touch $(NEWEST)/installed; fi
+	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
 
 fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills and cuts: SEEDS=1000 simulated, ROUNDS=100 real
 	$(BIN)/python -m tests.simulation.locks $(FIRST_SEED) $(SEEDS)
@@ -74,13 +100,33 @@ fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills an
 mutants: $(VENV)/installed-test ## take out each guard of Raft, its log and the order of sessions: the tests have to notice
 	$(BIN)/python -m tests.mutants
 
+consumers: $(VENV)/installed-test ## SolrCloud, ClickHouse, Spark, Zuul and tooz, through failovers; needs Debian, Java and micromamba
+	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/consumers/check_%.py)
+
+model: ## check the model of who may vote; needs spin and gcc
+	$(PYTHON) -m tests.model
+
 bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench.scale
 	$(BIN)/python -m bench.costs
 
+docs: $(VENV)/installed-docs ## the manual as a searchable site in build/site; a dead link or anchor fails it
+	$(BIN)/mkdocs build --strict
+
 news: $(VENV)/installed-lint ## what the next release will say
 	$(BIN)/towncrier build --draft --version next
+
+# The wheel is built from the sdist, so it shows what the sdist lacks.
+dist: $(VENV)/installed-dist ## build the sdist and the wheel in dist/, check them, and serve from the installed wheel
+	rm -rf dist
+	$(BIN)/python -m build --quiet
+	$(BIN)/twine check --strict dist/*
+	$(BIN)/python -m tests.distribution dist
+
+hooks: $(VENV)/installed-lint ## let git run ruff before each commit and mypy before each push
+	$(BIN)/pip install --quiet 'pre-commit>=3.2'
+	$(BIN)/pre-commit install
 
 $(BIN)/python:
 	$(PYTHON) -m venv $(VENV)
@@ -97,6 +143,14 @@ $(VENV)/installed-test: $(VENV)/installed
 
 $(VENV)/installed-lint: $(VENV)/installed-test
 	$(BIN)/pip install --quiet --editable '.[test,lint]'
+	touch $@
+
+$(VENV)/installed-docs: $(VENV)/installed
+	$(BIN)/pip install --quiet --editable '.[docs]'
+	touch $@
+
+$(VENV)/installed-dist: $(VENV)/installed
+	$(BIN)/pip install --quiet 'build>=1.4' 'twine>=6.1'
 	touch $@
 
 $(VENV)/installed-interop: $(VENV)/installed-test tests/interop/requirements.txt

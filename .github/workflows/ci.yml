@@ -1,0 +1,36 @@
+# Everything that is checked is in .ci/run. This file only provides a bare Debian machine.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: debian:bookworm
+      # The partition tests make network namespaces, and some tests keep their data in /dev/shm.
+      options: --init --privileged --shm-size=2g
+    steps:
+      - name: Install what the checkout and micromamba need
+        run: apt-get update -q && apt-get install -q -y --no-install-recommends bzip2 ca-certificates git
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade tests install earlier releases from the history
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run

@@ -1,0 +1,23 @@
+"""What `make dist` refuses."""
+
+from tests.distribution import SDIST_NEEDS, package_files, problems
+from znoded import __version__
+
+PACKAGE = ["znoded/py.typed"]
+
+
+def test_the_package_has_its_data_files_and_the_plugin():
+    assert {"znoded/admin/ui/files/index.html", "twisted/plugins/znoded_plugin.py"} < package_files()
+
+
+def test_complete_files_pass():
+    assert not list(problems([*PACKAGE, f"znoded-{__version__}.dist-info/RECORD"], [*PACKAGE, *SDIST_NEEDS], PACKAGE))
+
+
+def test_missing_and_stray_files_are_named():
+    assert list(problems(["tests/a.py"], [*SDIST_NEEDS, "examples/znoded-data/meta"], PACKAGE)) == [
+        "the wheel lacks znoded/py.typed",
+        "the wheel has tests/a.py",
+        "the sdist lacks znoded/py.typed",
+        "the sdist has examples/znoded-data/meta",
+    ]
