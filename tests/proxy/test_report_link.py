@@ -122,6 +122,18 @@ def test_an_address_that_leads_to_another_cluster_now_confirms_nothing(net):
     assert client.is_closed
 
 
+def test_an_upstream_that_has_changed_its_cluster_confirms_nothing(net):
+    net.server(A)
+    first, second = net.proxy(A, at=B), net.proxy(B, "c:1", **LONG_LAG)
+    client = second.client(4_000)
+    hold_the_stream(net, second, 0.9, client)
+    assert second.member.backend._reports.confirms
+    net.server(A, cluster_id="22" * 16)
+    net.pipe_of(first).lose()
+    net.wait_pinging(2.1, client)
+    assert client.is_closed
+
+
 @pytest.mark.parametrize(("addresses", "is_kept"), [((A,), True), ((A, B), False)])
 def test_it_does_not_stay_at_a_former_upstream_which_may_come_to_follow_this_proxy(net, addresses, is_kept):
     net.server(*addresses)

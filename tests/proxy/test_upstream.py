@@ -194,6 +194,39 @@ def test_a_proxy_follows_another_cluster_only_with_a_majority_of_its_addresses(n
     assert (proxy.member.backend.cluster_id, proxy.member.tree.nodes) == ("22" * 16, new.member.tree.nodes)
 
 
+@pytest.mark.parametrize(("addresses", "follows"), [((B,), True), ((B, C), False)])
+def test_an_upstream_that_changes_its_cluster_between_welcome_and_subscription(net, addresses, follows):
+    old = net.server(A)
+    old.ask(old.client(), create(1, b"/old"))
+    first, second = net.proxy(A, at=B), net.proxy(*addresses)
+    lost = net.pipe_of(second)
+    lost.lose()
+    while net.pipes[-1] is lost:
+        net.clock.advance(0.01)
+    pipe = net.pipes[-1]
+    while pipe.proxy_end.opened_s is None:
+        pipe.pump()
+    pipe.is_held = True
+    net.settle()  # the welcome is under way
+    new = net.server(A, cluster_id="22" * 16)
+    net.pipe_of(first).lose()
+    net.wait(0.5)
+    pipe.is_held = False
+    net.wait(3)
+    followed = (new if follows else old).member
+    assert second.member.backend.cluster_id == followed.backend.cluster_id
+    assert second.member.tree.nodes == followed.tree.nodes
+
+
+def test_a_proxy_that_waits_for_its_upstream_to_start_keeps_its_connection(net):
+    net.proxy(A, at=B)
+    second = net.proxy(B)
+    (waiting,) = net.pipes
+    net.server(A)
+    net.wait(2)
+    assert net.pipe_of(second) is waiting
+
+
 @pytest.mark.parametrize("paths", [[], [b"/x"], [b"/x", b"/y"]])
 def test_another_history_of_the_same_cluster_is_not_mixed_in(net, paths):
     old, proxy = net.server(A), net.proxy(A)

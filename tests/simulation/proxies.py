@@ -233,6 +233,8 @@ class Proxies:
             oldest = max(host.tree.history.oldest, machine.tree.history.oldest)
             is_same = state(host.tree, oldest) == state(machine.tree, oldest)
             require(is_same, "P1", f"proxy {host.number} has caught up, and differs from member {machine.number}")
+            is_same = host.member.backend.cluster_id == machine.member.backend.cluster_id
+            require(is_same, "P1", f"proxy {host.number} has the tree of one cluster and the id of another")
             self.simulation.reached["change of upstream"] += host.member.backend.changes
             self.simulation.reached["chain"] += host.pipe is not None and host.pipe.upstream in self.hosts
 

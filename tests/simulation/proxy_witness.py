@@ -1,6 +1,6 @@
 """What has to hold for proxies, beside all that holds for members:
 
-P1  a proxy never finds its copy wrong, and one that has caught up has the members' tree
+P1  a proxy never finds its copy wrong, and one that has caught up has the members' tree and cluster id
 P2  it closes a client's connection only for a documented reason, and a change of its upstream is none
 P3  it loads a snapshot only if its upstream's backlog does not reach back far enough
 P4  one that is cut off, or lags by more than `proxy.max_lag_ms`, sends each client away after half of its timeout

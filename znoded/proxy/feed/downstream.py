@@ -69,6 +69,8 @@ class Downstream:
         self._state = feed.state
         self._connection = connection
         self._out: list[bytes] = []
+        #: Whether it was told which cluster this is.
+        self.is_welcomed = False
         #: Whether it is sent every committed command.
         self.is_subscribed = False
         #: Whether it is a proxy's second connection, which has reports and their confirmations alone.
@@ -157,6 +159,7 @@ class Downstream:
             list(Membership.decode(roster).by_number) if roster and config.cell.members and not config.is_proxy else []
         )
         welcome = Welcome(backend.cluster_id, oldest_index, backend.writable, settings, True, feed.proxy_id, members)
+        self.is_welcomed = True
         self.send_now(wire.encode_welcome(welcome))
 
     def _subscribe(self, position: Position | None, history_bytes: int) -> None:

@@ -141,10 +141,14 @@ class Feed:
                     downstream.send_now(frame)
 
     def state_replaced(self) -> None:
-        """The tree was loaded from a checkpoint or a snapshot, so the stream has a gap."""
+        """The tree was loaded from a checkpoint or a snapshot, so the stream has a gap.
+
+        It may be that of another cluster, so no welcome holds any more, whether or not its proxy has subscribed.
+        """
         self.backlog.reset(Position(wire.index_of(self.state.tree), UNKNOWN))
-        for downstream in self._subscribed():
-            downstream.close("it has loaded a snapshot")
+        for downstream in list(self._downstreams.values()):
+            if downstream.is_welcomed:
+                downstream.close("it has loaded a snapshot")
 
     def settings_changed(self) -> None:
         """This proxy has inherited other settings. Those below it get them when they connect again."""
