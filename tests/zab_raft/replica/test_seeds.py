@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin, read_meta
@@ -248,3 +249,20 @@ def test_a_founder_that_was_cut_short_still_has_the_same_seed_as_the_others(
     cell[1].start()
     cell.run_until(lambda: set(written) <= set(cell[3].journal.effects))
     end(cell)
+
+
+def test_a_backup_from_before_the_first_election_has_the_same_history_as_a_later_one(backups, quick_path, monkeypatch):
+    monkeypatch.setattr(CellJournal, "history", b"before a restore")
+    cell = seeded(quick_path / "cell", {1: backups.new})
+    for number in (3, 2, 1):
+        cell[number].start()
+    early, late = quick_path / "early", quick_path / "late"
+    cell.result_of(cell[1].replica.backup(str(early)))
+    cell.run_until(lambda: all(set(backups.in_new) <= set(each.journal.effects) for each in cell.running))
+    written = cell.write(1, 2)
+    cell.result_of(cell[1].replica.backup(str(late)))
+    end(cell)
+    monkeypatch.setattr(CellJournal, "history", b"after a restore.")
+    again = seeded(quick_path / "again", {1: early, 2: late})
+    check_forms(again, written)
+    end(again)

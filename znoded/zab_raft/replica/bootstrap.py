@@ -57,7 +57,7 @@ class StoredState:
         self.last_command = next(
             (entry.data for entry in reversed(recovery.entries) if entry.kind is EntryKind.COMMAND), b""
         )
-        self._foundation = cell.foundation
+        self._cell = cell
         #: The greatest raft id that the old cell gave out, as far as is known here.
         self.highest_id = cell.configuration.highest_id
         for first_index, commands in self._runs(recovery.entries):
@@ -96,8 +96,10 @@ class Seed(StoredState):
         super().__init__(directory, store, machine)
         self._origin = origin
         self.mark = SeedMark(machine.history, machine.zxid)
-        if self._foundation and self._foundation.at == self.last_index:  # a crash cut the bootstrap short
-            self.mark = self._foundation.seed
+        foundation = self._cell.foundation
+        # A seed that is bound already: a crash cut its bootstrap short. A restored backup has a new incarnation.
+        if foundation and bytes.fromhex(directory.meta.incarnation) in self._cell.bindings.values():
+            self.mark = foundation.seed
         log.info(
             "{path} holds a seed ({origin}) that ends with zxid {zxid:#x}",
             path=directory.path,
