@@ -275,6 +275,16 @@ class Disasters:
             if simulation.clusters.current is cluster:
                 yield from self.restore()
 
+    def _repair_keeps_voter_out(self, members: list[Machine]) -> bool:
+        """Without bindings, a member under repair may be the only one that knew an empty voter's former directory."""
+        voters = [number for number, role in self._operator.members().items() if role == "voter"]
+        return (
+            self._simulation.versions.are_mixed
+            and all(each.has_entered and not any(one.incarnation for one in each.replica.members()) for each in members)
+            and any(each.is_under_repair for each in members)
+            and any(self._simulation.machine(number).cluster is None for number in voters)
+        )
+
     def _is_quorum_lost(self) -> bool:
         cluster, machines = self._simulation.clusters.current, self._simulation.machines.values()
         if cluster is None:
@@ -283,7 +293,8 @@ class Disasters:
         whole = {each.last_voter.id for each in members if not each.is_broken and not each.is_under_repair}
         if len(whole) < len(members) and not any(cluster.voters[each].applied_index for each in whole):
             return True  # the member that bootstrapped it was damaged before any other had the data
-        if not cluster.has_lost_disk and not any(each.is_broken or _may_block(each) for each in members):
+        is_blocked = self._repair_keeps_voter_out(members) or any(map(_may_block, members))
+        if not cluster.has_lost_disk and not is_blocked and not any(each.is_broken for each in members):
             return False
         (latest,) = cluster.configurations_since(1 << 62)
         behind = min((cluster.voters[each].applied_index for each in whole & latest.deciders), default=1 << 62)

@@ -10,6 +10,7 @@ import pytest
 from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import member
 from tests.zab_raft.replica.test_membership_changes import change, voters
+from tests.zab_raft.replica.test_repair import flip_in_checkpoint, refusal
 from tests.zab_raft.replica.test_seeds import Backups, seeded, stop_waiting
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
@@ -143,3 +144,29 @@ def test_a_change_without_bindings_is_encoded_as_older_versions_read_it() -> Non
     bound = ConfChange(ChangeKind.SIMPLE, bindings=((4, b"4" * 16),))
     assert ConfChange.decode(bound.encode()) == bound
     assert ConfChange(ChangeKind.SIMPLE).encode() == bytes(13)
+
+
+@pytest.mark.parametrize(("level", "joins"), [(Level.BASE, False), (Level.SAFETY, True)])
+def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(quick_path, level, joins):
+    cell = Cell(quick_path, level=level, log_tail_bytes=0)
+    for number in (3, 2, 1):
+        cell[number].start()
+    stop_waiting(cell[2])
+    cell.run_until(lambda: cell[3].started.called)
+    cell.elect(1)
+    cell.write(1, 5, 100)
+    cell.run(0.5)
+    cell.checkpoint(3)
+    cell[3].kill()
+    flip_in_checkpoint(cell[3])
+    refusal(cell[3])
+    cell.network.cuts = {(1, 3), (3, 1)}
+    cell[3].start()
+    cell[2].start()
+    cell.run(1)
+    assert cell[2].replica.has_entered == joins
+    ends = cell.network.ends
+    assert "member 3 is new or being repaired" in ends[3].answer(ends[2].identity, cell.table).reason
+    cell.network.heal()
+    if not joins:
+        stop_waiting(cell[2])

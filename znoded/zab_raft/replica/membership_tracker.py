@@ -11,7 +11,7 @@ from znoded.zab_raft.membership.changes import MemberStatus, promotion, statuses
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import StandingRecorder
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
-from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.bindings import Binder
 from znoded.zab_raft.replica.options import CellOptions
@@ -127,6 +127,9 @@ class MembershipTracker:
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
         """What a blank member is told; None if its number is none of the cell, as far as is known here."""
+        if not self._roster().members:
+            number = self._directory.meta.member
+            return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
         raft_id = self._roster().raft_id(other.number)
         if raft_id is None:
             return None
