@@ -10,7 +10,9 @@ from tests.tree.world import World
 from tests.zab_raft.replica.journal import member
 from znoded.feature_level import CURRENT
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
+from znoded.tree.proposals import new_session
 from znoded.tree.reconfig import CONFIG
+from znoded.tree.sessions import password_if_not_over
 from znoded.tree.znode import data_of
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
@@ -19,10 +21,10 @@ NOW_US = 1_800_000_000 * 10**6
 THREE = Membership.founding(map(member, (1, 2, 3)))
 
 
-def used() -> OfflineTree:
+def used(now_us: int = NOW_US) -> OfflineTree:
     world = World()
     world.session().create(b"/a")
-    machine = OfflineTree(lambda: NOW_US)
+    machine = OfflineTree(lambda: now_us)
     machine.apply_batch(1, world.log)
     return machine
 
@@ -48,6 +50,24 @@ def test_a_restore_begins_another_history_and_growing_does_not() -> None:
     unrelated.tree.cell_secret = b"of another cluster"
     assert grown.history == original.history
     assert len({original.history, restored.history, unrelated.history}) == 3
+
+
+def password_of_next_session(machine):
+    tree, session_id = machine.tree, 1 << 56 | 0x101
+    machine.apply_batch(tree.zxid - tree.base + 1, [new_session(0, session_id, 1, 10_000, None)])
+    return tree.sessions[session_id].password
+
+
+def test_a_session_that_a_restore_lost_cannot_be_opened_when_its_id_is_given_out_again():
+    original, restored, restored_again, grown = used(), used(), used(NOW_US + 1), used()
+    (kept,) = original.tree.sessions.values()
+    restored.begin_cell(10, THREE, Origin.RESTORE)
+    restored_again.begin_cell(10, THREE, Origin.RESTORE)
+    grown.begin_cell(10, THREE, Origin.STANDALONE)
+    passwords = [password_of_next_session(each) for each in (original, restored, restored_again)]
+    assert len(set(passwords)) == 3
+    assert password_of_next_session(grown) == passwords[0]
+    assert password_if_not_over(restored.tree, kept.id) == kept.password
 
 
 def test_a_clusters_backup_names_no_members_when_it_is_restored_standalone() -> None:

@@ -136,6 +136,7 @@ class Client:
             self._end_session()
             return
         if not self.session_id:
+            self.simulation.opened(session_id, password)
             self.sessions += 1
             self.writes_sent = 0
         require(self.session_id in (0, session_id), "X6", f"client {self.number} is given another session")

@@ -85,6 +85,7 @@ class Simulation:
         self.clusters = Clusters(self)
         self.disk_faults = DiskFaults(self)
         self._order = WriteOrder()
+        self._passwords: set[bytes] = set()
         self.reference = Reference(self._order.admitted, self._session_ended, lambda: self.world.now_s)
         self.sessions = SessionWitness(self)
         self.clocks, self.versions = Clocks(self), Versions(self)
@@ -288,6 +289,12 @@ class Simulation:
             if line.process is process:
                 line.end(is_heard)
                 del self.lines[line]
+
+    def opened(self, session_id: int, password: bytes) -> None:
+        """A client got a new session. After a restore it may have a lost one's id, but never its password."""
+        require(password not in self._passwords, "X6", f"two clients can open session {session_id:x}")
+        self._passwords.add(password)
+        self._order.opened(session_id)
 
     def attached(self, client: Client, line: Line) -> None:
         """A client has its session on this connection."""

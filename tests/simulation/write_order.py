@@ -43,6 +43,9 @@ class WriteOrder:
                 if attach > kept.attach:
                     del self._sent[session_id, attach]
 
+    def opened(self, session_id: int) -> None:
+        self._last_ordinal.pop(session_id, None)
+
     def attached(self, session_id: int, line: Line) -> None:
         hold = session_id, line.connection.attach
         require(hold not in self._sent, "X1", f"two connections have session {hold[0]:x} under attach {hold[1]}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import hmac
 import sys
 import time
 from collections.abc import Callable, Collection
@@ -96,6 +97,9 @@ class OfflineTree:
                     "the restored data has tenants; one that was moved to another cluster after this data was stored "
                     "is now writable in both: compare `znoded tenant list` of the clusters before clients connect"
                 )
+        if origin is Origin.RESTORE and tree.cell_secret:
+            # A clock that is behind repeats the ids of lost sessions. Their clients must not know the new passwords.
+            tree.cell_secret = hmac.digest(tree.cell_secret, b"restored at %d" % now_us, "sha256")
         tree.base = zxid - index
         tree.level = CURRENT
         tree.config_version = 0  # so that the same members get a new version too
