@@ -54,6 +54,7 @@ class Housekeeping:
         self._delays = Delays()
         self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
+        self._wall_offset_ms = 0  # from the monotonic clock, at the start
         state.tree.history.aged_revision = -1  # no age is known before `start`
         self._look_ms = max(state.config.tick_ms, LOOK_MS_LEAST)
         tree = state.config.tree
@@ -70,6 +71,7 @@ class Housekeeping:
     def start(self) -> None:
         """Start all timers."""
         self._last_look_ms = self._state.monotonic_ms()
+        self._wall_offset_ms = wall_ms() - self._last_look_ms
         self._ages = Ages(self._state.tree.zxid, self._last_look_ms, 0 if self._backend.standalone else SKEW_MS)
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
@@ -135,8 +137,10 @@ class Housekeeping:
         state.tree.history.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
 
     def _sweep(self) -> None:
+        """A wall clock that was set forward since the start makes no TTL node older."""
         if self._availability.ends_sessions:
-            is_older = partial(self._ages.is_older, self._state.monotonic_ms(), wall_ms())
+            now_ms = self._state.monotonic_ms()
+            is_older = partial(self._ages.is_older, now_ms, min(wall_ms(), now_ms + self._wall_offset_ms))
             self._propose_sweeps(sweep_candidates(self._state.tree, is_older, SWEEPS_PER_ROUND))
 
     def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> None:
