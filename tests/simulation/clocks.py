@@ -36,6 +36,8 @@ class Clocks:
         self._offsets_s: defaultdict[int, set[float]] = defaultdict(set)
         self._leaders: dict[int, int] = {}
         self._created_s: dict[bytes, float] = {}
+        self._created_wall_s: dict[bytes, float] = {}
+        self._started: object = None
         self._checked_zxid = 0
 
     def first_offset_s(self) -> float:
@@ -50,6 +52,10 @@ class Clocks:
         self._offsets_s[machine.number].add(machine.wall_offset_s)
         if machine.leads:
             self._leaders[machine.replica.term] = machine.number
+        if machine.replica.standalone and machine.process is not self._started and machine.member.availability.serving:
+            self._started = machine.process
+            for path, created_s in self._created_s.items():  # it trusts its wall clock for the time that it was down
+                self._created_s[path] = min(created_s, self._created_wall_s[path] - EPOCH_S - machine.wall_offset_s)
 
     def applied(self, tree: Tree, command: bytes) -> None:
         if tree.zxid <= self._checked_zxid:
@@ -64,7 +70,7 @@ class Clocks:
             require(is_leaders, "C1", f"the time of zxid {tree.zxid} is not that of member {leader}, the leader")
         for event_type, path, _ in tree.events:
             if op == Op.CREATE_TTL and event_type == EventType.NODE_CREATED:
-                self._created_s[path] = now_s
+                self._created_s[path], self._created_wall_s[path] = now_s, time_ms / 1000
             elif op == Op.DELETE_CONTAINER and event_type == EventType.NODE_DELETED and path in self._created_s:
                 self._simulation.reached["TTL node expired"] += 1
                 age_s = now_s - self._created_s.pop(path)

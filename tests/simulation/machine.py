@@ -41,6 +41,7 @@ from znoded.zab_raft.replica.rejoin import give_up_identity
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.replica.start import Recovered
+from znoded.zab_raft.storage.directory import read_meta
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 
 if TYPE_CHECKING:
@@ -85,6 +86,8 @@ class Machine:
         self.path = simulation.directory / f"member-{number}"
         self.disk = Disk()
         self.rate = 1.0
+        #: Of the directories that were wiped here.
+        self.wiped_incarnations: set[str] = set()
         self.wall_offset_s = simulation.clocks.first_offset_s()
         #: The feature level that its version supports.
         self.level: int = CURRENT
@@ -344,6 +347,8 @@ class Machine:
             self.has_lost_disk = True
             assert self.simulation.clusters.current is not None
             self.simulation.clusters.current.has_lost_disk = True
+        if (self.path / "meta").exists() and (incarnation := read_meta(str(self.path)).incarnation):
+            self.wiped_incarnations.add(incarnation)
         self.world.note(f"{self.number} is wiped")
         shutil.rmtree(self.path, ignore_errors=True)
         self.cluster = None

@@ -281,7 +281,7 @@ class Operator:
             self._removed.discard(machine.number)
             is_in = machine is leader or (machine.is_in_cluster and machine.last_voter.id in roster.members)
             if self._is_overdue(machine.number, is_in):
-                self._bring_back(machine)
+                self._bring_back(machine, leader)
         for host in self._simulation.proxies.hosts.values():
             if self._is_overdue(host.number, self._simulation.proxies.can_follow(host, numbers)):
                 host.upstreams = sorted(numbers)
@@ -294,7 +294,7 @@ class Operator:
             self._missing_s.pop(number, None)
         return is_overdue
 
-    def _bring_back(self, machine: Machine) -> None:
+    def _bring_back(self, machine: Machine, leader: Machine) -> None:
         """It has not joined by itself. Only a directory that is of no use any more is emptied."""
         members = self.members()
         if machine.is_former_member or machine.has_rehearsed or machine.is_broken:
@@ -302,7 +302,9 @@ class Operator:
         elif machine.cluster is None and self.files[machine.number] != members:
             self.edit(machine.number, members)
             machine.end()
-        if machine.has_lost_disk:
+        # A request to join may arrive after its directory was wiped, and after the member was added.
+        is_bound_to_wiped = any(each.incarnation in machine.wiped_incarnations for each in leader.replica.members())
+        if machine.has_lost_disk or is_bound_to_wiped:
             self.command("replacement", replace=[machine.number])
 
     @property
