@@ -182,8 +182,14 @@ def test_a_flood_of_sessions(start_server: StartServer) -> None:
     assert len(log_lines(server, "(limits.sessions)")) == 5
 
 
-def test_large_writes_faster_than_the_disk(start_server: StartServer) -> None:
-    server = start_server()
+@pytest.mark.parametrize(
+    "toml",
+    ["", "log = { checkpoint_interval_ms = 600_000, checkpoint_bytes = 4_000_000_000 }"],
+    ids=["with checkpoints", "without a checkpoint"],
+)
+def test_large_writes_faster_than_the_disk(start_server: StartServer, toml: str) -> None:
+    """The 480 MB that are written exceed the bound, so a server that holds them until a checkpoint fails."""
+    server = start_server(toml)
     with unharmed(server, grown_bytes=400 * MIB), ExitStack() as stack:
         wires = [stack.enter_context(connect(server)) for _ in range(8)]
         threads = [threading.Thread(target=write_much, args=(wire, number)) for number, wire in enumerate(wires)]
@@ -198,8 +204,10 @@ def write_much(wire: Wire, number: int) -> None:
     assert wire.shake()
     path = b"/large-%d" % number
     assert wire.ask(create(1, path)) == (1, 0)
-    wire.send(b"".join([set_data(xid, path, b"x" * 1_000_000) for xid in range(2, 32)]))
-    for xid in range(2, 32):
+    xids = range(2, 62)
+    for xid in xids:
+        wire.send(set_data(xid, path, b"x" * 1_000_000))
+    for xid in xids:
         assert wire.receive()[:4] == i4(xid)
 
 

@@ -227,7 +227,7 @@ class Machine:
         self.application = application
         self.replica = ObservedReplica(
             reactor,
-            cell_options(config),
+            replace(cell_options(config), log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
             application,
             on_fatal,
             partial(self._make_peers, self.process, config, reactor, application),

@@ -185,7 +185,10 @@ class Simulation:
         return self._place
 
     def _drawn_trouble(self) -> Trouble:
-        return Trouble.drawn(self.chance)
+        trouble = Trouble.drawn(self.chance)
+        if self.seed % 9 == 3:  # not drawn, so that the kept seeds still give the same runs
+            trouble.log_tail_bytes, trouble.log_backlog_bytes = 0, 1000
+        return trouble
 
     # ---- machines
 

@@ -47,6 +47,7 @@ class Trouble:
     hung_disk: int
     flip: int
     burst: int
+    log_backlog_bytes: int = 1 << 30
 
     @classmethod
     def drawn(cls, chance: random.Random) -> Trouble:

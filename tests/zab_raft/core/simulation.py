@@ -53,6 +53,7 @@ class Simulation:
             window_bytes=1000,
             tail_bytes=self.chance.choice((30, 300)),
             applying_bytes=self.chance.choice((40, 400)),
+            applied_bytes=300 if seed % 3 == 2 else 1 << 30,
             reads=20,
         )
         self.reached: Counter[str] = Counter()
@@ -251,6 +252,7 @@ class Simulation:
         led, configuration = before.role is Role.LEADER, before.configuration
         member.alive.applied(member.applied)
         after = member.alive.configuration
+        self.reached["eviction"] += member.alive.first_index > member.alive.raft.log.stored.snapshot.index + 1
         self.reached["change"] += after != configuration
         self.reached["joint change"] += after.joint and not configuration.joint
         self.reached["removed leader"] += led and member.alive.role is Role.FOLLOWER

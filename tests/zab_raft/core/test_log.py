@@ -291,6 +291,21 @@ def test_stored_entries_stay_what_they_were_however_far_they_are_applied(
             assert stored.slice(first, end) == entries[first - 1 : end - 1]
 
 
+def test_only_applied_entries_above_the_limit_are_evicted() -> None:
+    entries = entries_of([1, 1, 2, 2, 3, 3, 3, 3])
+    stored = StoredLog(Snapshot(0, 1, THREE), entries)
+    limit_bytes = size_bytes(entries[:3])
+    stored.applied_to(4)
+    stored.compact(Snapshot(1, 1, THREE), keep_from=2)
+    stored.evict(limit_bytes)
+    assert stored.first_index == 2
+    stored.applied_to(6)
+    stored.evict(limit_bytes)
+    assert (stored.first_index, stored.term(4)) == (5, 2)
+    stored.evict(1)
+    assert stored.slice(stored.first_index, 9) == entries[6:]
+
+
 def test_what_is_applied_is_never_replaced() -> None:
     stored = StoredLog(Snapshot(0, 1, THREE), entries_of([1, 1]))
     stored.applied_to(1)

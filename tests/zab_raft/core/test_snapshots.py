@@ -300,6 +300,28 @@ def test_a_blank_member_is_given_a_snapshot_even_if_the_log_is_whole() -> None:
     assert cell.members[3].commands == [b"a"]
 
 
+def test_a_member_that_needs_evicted_entries_waits_for_a_checkpoint_that_covers_them() -> None:
+    cell = Cell(options=Options(applied_bytes=100))
+    cell.elect(1)
+    slow_checkpoint = None
+    for command in (b"a" * 50, b"b" * 50, b"c" * 50):
+        cell.propose(1, command)
+        cell.settle(lambda message: 3 not in (message.sender, message.to))
+        cell.take()
+        slow_checkpoint = slow_checkpoint or cell[1].snapshot()
+    assert cell[1].first_index == cell[2].first_index == 4
+    cell[1].compact(slow_checkpoint, keep_from=1)
+    cell.do(1, lambda node: node.unreachable(3))
+    cell.tick(1)
+    cell.settle(lambda message: not isinstance(message, InstallSnapshot))
+    assert not snapshots(cell.take())
+    assert cell[1].checkpoint_wanted
+    cell.members[1].compact()
+    cell.tick(1)
+    cell.settle()
+    assert cell[3].applied_index == 4
+
+
 def test_a_blank_member_asks_for_one_snapshot_at_a_time() -> None:
     cell = Cell([1, 2])
     cell.elect(1)

@@ -325,14 +325,15 @@ class Leadership:
         return True
 
     def _send_snapshot(self, member: int, progress: Progress) -> bool:
-        """Send the newest snapshot, unless nobody listens, or the member is not in it yet.
+        """Send the newest snapshot, unless nobody listens, the member is not in it yet, or the log starts after it.
 
         One that reaches the member's match and no further is of use to a member that is repaired.
         """
         snapshot = self._log.stored.snapshot
         if not progress.recently_active:
             return False
-        if member not in snapshot.configuration.members or snapshot.index < max(progress.match_index, 1):
+        min_index = max(progress.match_index, self._log.first_index - 1, 1)
+        if member not in snapshot.configuration.members or snapshot.index < min_index:
             self.checkpoint_wanted = True
             return False
         progress.become_snapshot(snapshot.index)

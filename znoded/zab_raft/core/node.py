@@ -376,6 +376,7 @@ class Node:
         if index <= log.applied or log.unstable.snapshot:
             return  # a snapshot takes, or took, the place of what was applied
         log.applied_to(index)
+        log.stored.evict(self.raft.options.applied_bytes)
         self._applying.free_to(index)
         while self._changes and self._changes[0].index <= index:
             self.raft.apply_change(self._changes.popleft())

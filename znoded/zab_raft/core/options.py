@@ -11,8 +11,8 @@ class Options:
 
     An election begins when a leader was silent for `election_ticks` to twice as many. At most `window_messages` appends
     with `window_bytes` are on their way to one member, none much above `message_bytes`. `tail_bytes` may be proposed
-    and not committed, `applying_bytes` handed out and not applied; `reads` may wait. A snapshot that is under way for
-    `snapshot_ticks` without a sign of life has failed.
+    and not committed, `applying_bytes` handed out and not applied, `applied_bytes` applied and still in memory; `reads`
+    may wait. A snapshot that is under way for `snapshot_ticks` without a sign of life has failed.
     """
 
     election_ticks: int = 10
@@ -23,6 +23,7 @@ class Options:
     window_bytes: int = 8 << 20
     tail_bytes: int = 64 << 20
     applying_bytes: int = 64 << 20
+    applied_bytes: int = 256 << 20
     reads: int = 100_000
 
     def __post_init__(self) -> None:

@@ -6,20 +6,21 @@ from collections.abc import Sequence
 from itertools import count
 
 from znoded.zab_raft.core.errors import InvariantBroken
-from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot, entries_from_rows
+from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, EntryKind, Snapshot, entries_from_rows
 
 
 class StoredLog:
     """Durable entries without a gap, from some first one to the last, and the newest durable snapshot.
 
     The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
-    least as far as that, so that snapshot and entries together have everything.
+    least as far as that, unless `evict` has dropped newer entries: those are on disk only.
 
     Applied entries are kept as columns: there are hundreds of thousands, needed only for a member that lags, and a
     garbage collection would pause to look at each `Entry`.
     """
 
     _applied_index: int
+    _applied_bytes: int
 
     def __init__(self, snapshot: Snapshot, entries: Sequence[Entry] = ()) -> None:
         self.restore(snapshot)
@@ -79,6 +80,18 @@ class StoredLog:
         self._terms += terms
         self._kinds += kinds
         self._data += data
+        self._applied_bytes += _size_bytes(data)
+
+    def evict(self, limit_bytes: int) -> None:
+        """Drop the oldest applied entries if they exceed the limit, whether or not the snapshot covers them."""
+        if self._applied_bytes <= limit_bytes:
+            return
+        excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # a tenth more, as each drop moves all the rest
+        gone = 0
+        while excess_bytes > 0:
+            excess_bytes -= len(self._data[gone]) + ENTRY_OVERHEAD_BYTES
+            gone += 1
+        self._drop_to(self._base_index + gone)
 
     def restore(self, snapshot: Snapshot) -> None:
         """A snapshot became durable and replaces the whole log."""
@@ -88,18 +101,26 @@ class StoredLog:
         self._terms: list[int] = []
         self._kinds: list[EntryKind] = []
         self._data: list[bytes] = []
+        self._applied_bytes = 0
         self._unapplied: list[Entry] = []
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
         """A newer snapshot of this log became durable; entries before `keep_from` need not be kept."""
         if snapshot.index < self.snapshot.index:
             raise InvariantBroken(f"a snapshot of {snapshot.index} is older than the one of {self.snapshot.index}")
-        if self.term(snapshot.index) != snapshot.term:
+        if snapshot.index >= self._base_index and self.term(snapshot.index) != snapshot.term:
             raise InvariantBroken(f"a snapshot of {snapshot.index} in term {snapshot.term} is none of this log")
         self.snapshot = snapshot
         self.applied_to(snapshot.index)
-        base = min(keep_from - 1, snapshot.index)
+        self._drop_to(min(keep_from - 1, snapshot.index))
+
+    def _drop_to(self, base: int) -> None:
         if base > self._base_index:
             gone = base - self._base_index
             self._base_index, self._base_term = base, self._terms[gone - 1]
+            self._applied_bytes -= _size_bytes(self._data[:gone])
             del self._terms[:gone], self._kinds[:gone], self._data[:gone]
+
+
+def _size_bytes(data: Sequence[bytes]) -> int:
+    return sum(map(len, data)) + len(data) * ENTRY_OVERHEAD_BYTES
