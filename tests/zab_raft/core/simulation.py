@@ -210,6 +210,8 @@ class Simulation:
     def _write(self, member: Member, ready: Ready) -> None:
         digest = member.arrived[ready.snapshot.index] if ready.snapshot else b""
         member.disk.write(ready, digest)
+        if ready.snapshot:
+            member.to_apply.clear()
         self.reached["snapshot"] += ready.snapshot is not None
         self.history.stored(member)
 
@@ -236,7 +238,6 @@ class Simulation:
 
     def _report_write(self, member: Member, ready: Ready) -> None:
         if ready.snapshot:
-            member.to_apply.clear()
             member.digest, member.applied = member.disk.digest, ready.snapshot.index
         member.alive.stored(ready)
 

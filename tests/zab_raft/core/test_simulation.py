@@ -10,7 +10,7 @@ import pytest
 from tests.zab_raft.core.simulation import Simulation
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
-FAILED_ONCE: tuple[int, ...] = ()
+FAILED_ONCE: tuple[int, ...] = (5302,)
 """Seeds that ever found something; they are run for ever."""
 
 
