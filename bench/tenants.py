@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import select
 import socket
 import struct
 import sys
@@ -13,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import count
+from multiprocessing.connection import wait
 from pathlib import Path
 from typing import Any
 
@@ -120,7 +120,7 @@ def flood(flooders: list[Flooder], time_s: float) -> float:
         for each in alive.values():
             each.unsent += data
             each.send()
-        for readable in select.select(alive, [], [], 0)[0]:
+        for readable in wait(alive, 0):
             alive[readable].receive()
         time.sleep(0.05)
     return (sum(each.writes for each in flooders) - before) / elapsed_s

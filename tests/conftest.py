@@ -61,6 +61,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
+def pytest_runtest_logfinish() -> None:
+    """In-process clusters hold raw descriptors, which no garbage collection closes."""
+    if cells := sys.modules.get("tests.zab_raft.replica.cell"):
+        cells.close_members()
+
+
 @pytest.fixture
 def pem_files(tmp_path: Path) -> dict[str, str]:
     """The three files of [client.tls]."""

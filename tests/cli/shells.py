@@ -2,12 +2,12 @@
 
 import os
 import pty
-import select
 import signal
 import subprocess
 import sys
 import time
 from contextlib import contextmanager
+from multiprocessing.connection import wait
 
 from tests.cli.running import connected
 
@@ -40,7 +40,7 @@ def _type(terminal, keys, until):
     seen, deadline_s = b"", time.monotonic() + 90
     while until.encode() not in seen:
         assert time.monotonic() < deadline_s, seen
-        if select.select([terminal], [], [], 0.1)[0]:
+        if wait([terminal], 0.1):
             seen += os.read(terminal, 4096)
 
 

@@ -1,10 +1,10 @@
 """The command line beside dead hosts, broken connections, rates, TLS, logins and a lost quorum."""
 
 import json
-import select
 import socket
 import threading
 from contextlib import ExitStack, contextmanager, suppress
+from multiprocessing.connection import wait
 
 import pytest
 from kazoo.exceptions import AuthFailedError
@@ -70,7 +70,7 @@ def cut_once(server, after_bytes):
         with suppress(OSError):
             while True:
                 with listener.accept()[0] as near, socket.create_connection(("127.0.0.1", server.port)) as far:
-                    while data := (source := select.select([near, far], [], [])[0][0]).recv(4096):
+                    while data := (source := wait([near, far])[0]).recv(4096):
                         left -= len(data) * (source is far)
                         if left < 0 and not cuts:
                             cuts.append(True)

@@ -6,7 +6,6 @@ import contextlib
 import json
 import os
 import pwd
-import select
 import shutil
 import signal
 import subprocess
@@ -15,6 +14,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
+from multiprocessing.connection import wait
 from pathlib import Path
 from typing import Any
 
@@ -124,7 +124,7 @@ class Node:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             postmaster = os.pidfd_open(int((self.directory / "data" / "postmaster.pid").read_text().split()[0]))
             signal.pidfd_send_signal(postmaster, signal.SIGKILL)
-            select.select([postmaster], [], [], DEATH_TIMEOUT_S)
+            wait([postmaster], DEATH_TIMEOUT_S)
             os.close(postmaster)
 
     def state(self) -> dict[str, Any]:

@@ -6,12 +6,12 @@ import fcntl
 import os
 import pty
 import re
-import select
 import struct
 import subprocess
 import termios
 import time
 from collections.abc import Callable
+from multiprocessing.connection import wait
 
 from kazoo.client import KazooClient
 
@@ -29,7 +29,7 @@ def read_screen(terminal: int, shown: Callable[[str], bool]) -> str:
     deadline = time.monotonic() + SCREEN_TIMEOUT_S
     while not shown(printed):
         left_s = deadline - time.monotonic()
-        readable, _, _ = select.select([terminal], [], [], max(left_s, 0))
+        readable = wait([terminal], max(left_s, 0))
         assert readable, f"not on the screen within {SCREEN_TIMEOUT_S} s; it shows: {printed!r}"
         printed += ESCAPE_SEQUENCE.sub(" ", os.read(terminal, 65536).decode())
     return printed

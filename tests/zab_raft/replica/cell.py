@@ -109,6 +109,17 @@ class HandLogThread:
         return succeed(None)
 
 
+_members: list[TestMember] = []
+
+
+def close_members() -> None:
+    """Close the files of the members that still run."""
+    while _members:
+        each = _members.pop()
+        if each.replica._is_open and each.replica.has_entered and not each.log_thread.dead:
+            each._end()
+
+
 class TestMember:
     """One member: its disk, and its process as long as that runs."""
 
@@ -147,6 +158,7 @@ class TestMember:
             cell.random_below(self.number),
         )
         self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.told(payload))
+        _members.append(self)
         self.started = self.replica.start()
         self.started.addErrback(self._failed)
         return self
