@@ -38,7 +38,7 @@ class End:
         self._process = process
         self._protocol = protocol
         self._post = post
-        self._is_closed = False
+        self._is_made = self._is_closed = False
 
     def getPeer(self) -> IPv4Address:
         return IPv4Address("TCP", "127.0.0.1", 50_000)
@@ -56,11 +56,19 @@ class End:
 
     abortConnection = loseConnection
 
+    def open(self) -> None:
+        """As in TCP, nothing arrives before the connection is made, even if a partition has delayed that."""
+        if not self._is_made:
+            self._is_made = True
+            self._protocol.makeConnection(self)
+
     def _take(self, data: bytes) -> None:
+        self.open()
         if not self._is_closed and not self._protocol.closing:
             self._protocol.dataReceived(data)
 
     def _lose(self) -> None:
+        self.open()
         if not self._is_closed:
             self._is_closed = True
             self._protocol.connectionLost()
@@ -119,8 +127,8 @@ class Admission(Peers):
         dialled, incoming = factory.buildProtocol(None), other.acceptor.buildProtocol(None)
         near, far = End(self._process, dialled, post), End(other._process, incoming, post)
         near.other, far.other = far, near
-        post(other._process, partial(incoming.makeConnection, far))
-        dialled.makeConnection(near)
+        post(other._process, far.open)
+        near.open()
         return succeed(dialled)
 
     def _post_later(self, number: int, delay_s: float, process: Process, call: Callable[[], None]) -> None:
