@@ -22,6 +22,8 @@ class Level(IntEnum):
     TENANT_MOVES = 3
     #: znoded 0.4: incarnations in the membership, confirmed session reports, digests at proxies.
     SAFETY = 4
+    #: znoded 0.5: members that come back by themselves.
+    HEALING = 5
 
 
 #: The highest level that this version supports.
