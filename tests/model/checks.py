@@ -15,6 +15,7 @@ class Check(NamedTuple):
 
 LOST_WRITE = "no_acknowledged_write_is_lost"
 TWO_CLUSTERS = "one_cluster_is_writable"
+TURNS = "processes_do_not_take_turns"
 
 # Sets of members are bit masks: FOUNDERS=7 is the first three.
 GROW_TO_FIVE = "N=5 FOUNDERS=7 ONLY_GROW CHANGES=1 WIPES=1"
@@ -22,6 +23,8 @@ ONE_TO_THREE = "N=3 FOUNDERS=1 CHANGES=1 WIPES=1 DAMAGES=1"
 TWO_VOTERS = "N=3 FOUNDERS=3 CHANGES=1 DAMAGES=1"
 RECOVER = "N=3 RECOVERIES=1 CHANGES=1 WIPES=1"
 RECOVER_AND_REPAIR = "N=3 RECOVERIES=1 DAMAGES=1"
+HEAL = "N=3 HEALS WIPES=1 LOSSES=1"
+TWIN = "N=3 HEALS TWIN WIPES=1"
 SEEDS = "N=4 FOUNDERS=7 OBSERVERS=8 SEEDS WIPES=1"
 
 CHECKS = {
@@ -36,6 +39,14 @@ CHECKS = {
     "recover_five": Check("N=5 RECOVERIES=1 WIPES=1"),
     "recover_and_repair": Check(RECOVER_AND_REPAIR),
     "seeds": Check(SEEDS),
+    "heal": Check(HEAL),
+    "rolling_wipe": Check("N=3 HEALS WIPES=3", is_large=True),
+    "heal_and_resize": Check("N=3 HEALS WIPES=1 CHANGES=1"),
+    "heal_and_repair": Check("N=3 HEALS WIPES=1 DAMAGES=1"),
+    "heal_after_recovery": Check("N=3 HEALS RECOVERIES=1 CHANGES=1"),
+    "volume_returns": Check("N=3 HEALS MOUNTS=2 WIPES=1"),
+    "twin_elsewhere": Check(TWIN),
+    "twin_at_one_address": Check(f"{TWIN} SHARED_ADDRESS"),
     # A rule is taken out, within the bounds of a search above.
     "wiped_member_meets_newcomers": Check(f"{GROW_TO_FIVE} WIPED=4 NO_BINDINGS", LOST_WRITE),
     "given_up_members_forget": Check("N=3 RECOVERIES=1 GIVEN_UP_IS_FORGOTTEN", TWO_CLUSTERS),
@@ -48,6 +59,12 @@ CHECKS = {
     "copy_outranks_real_data": Check(f"{SEEDS} STANDALONES_ARE_RANKED", LOST_WRITE),
     "late_seed_is_set_aside": Check(f"{SEEDS} LATE_SEED_JOINS", "newest_seed_is_kept"),
     "zxids_do_not_jump": Check(f"{RECOVER} NO_JUMP", "tokens_only_grow"),
+    "last_copy_is_set_aside": Check(f"{HEAL} SET_ASIDE_AT_ONCE", "last_copy_is_kept"),
+    "rolling_wipe_bootstraps": Check(
+        "N=3 HEALS WIPES=3 MEETING_IS_FORGOTTEN", "known_cluster_is_not_bootstrapped_again"
+    ),
+    "twin_evicts_from_elsewhere": Check(f"{TWIN} ANY_ADDRESS", TURNS),
+    "twin_evicts_a_connected_member": Check(f"{TWIN} SHARED_ADDRESS EVICTS_CONNECTED", TURNS),
     # An assumption is taken out: these are limits of the product.
     "all_founders_wiped": Check(f"{ONE_TO_THREE} FOUNDERS_ALL_WIPED", TWO_CLUSTERS),
     "survivor_unreachable": Check("N=3 RECOVERIES=1 SURVIVOR_UNREACHABLE", TWO_CLUSTERS),

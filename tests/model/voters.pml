@@ -1,4 +1,4 @@
-/* Who may vote: how a cluster is founded, joined, resized, repaired and recovered.
+/* Who may vote: how a cluster is founded, joined, resized, repaired, healed and recovered.
  *
  * One process takes one atomic action at a time, for any member. No member is "down": an action names those who take
  * part, so every order of starts and every partition is covered. Raft is assumed, not checked: an election and a commit
@@ -37,6 +37,15 @@
 #ifndef RECOVERIES
 #define RECOVERIES 0
 #endif
+#ifndef LOSSES
+#define LOSSES 0 /* a member finds that it cannot use its files, and keeps them */
+#endif
+#ifndef MOUNTS
+#define MOUNTS 0 /* the last machine's volume is unmounted, or returns */
+#endif
+
+/* With HEALS the leader replaces members by itself. With TWIN a second process has the number of the last machine; with
+ * SHARED_ADDRESS both answer at its address, and neither is ever cut off from the leader. */
 
 /* ---- Switches: each takes one rule out, and a check must then fail. ----
  *
@@ -50,6 +59,10 @@
  * STANDALONES_ARE_RANKED so are two directories that standalone servers ran on
  * LATE_SEED_JOINS        a seed that missed the founding is set aside unseen
  * NO_JUMP                zxids just continue after a restore or a recovery
+ * ANY_ADDRESS            the leader takes a process that does not answer at the member's address
+ * EVICTS_CONNECTED       the leader replaces a member that is connected
+ * SET_ASIDE_AT_ONCE      a member sets its files aside before a cluster has welcomed it
+ * MEETING_IS_FORGOTTEN   an empty member that has met a cluster takes part in a bootstrap
  *
  * These two drop an assumption instead:
  *
@@ -96,7 +109,7 @@ byte last;
 #define RUNS 0
 #define STOPPED 1  /* by the operator, for a recovery */
 #define EXCLUDED 2 /* refuses to start */
-#define REJOINS 3  /* a seed that may only join */
+#define REJOINS 3  /* knows of a cluster, and so may only join */
 
 #define OLD_TERM 1
 #define NEW_TERM 2
@@ -108,6 +121,7 @@ typedef Directory {
     byte at;            /* its last committed entry */
     byte tail;          /* an uncommitted entry after that: 0, OLD_TERM or NEW_TERM */
     byte status;
+    byte kept;          /* while it rejoins: the last committed entry in the files that it no longer uses */
     byte floor;         /* under repair: the END of its discarded log, */
     byte partner;       /* the other of two voters, as a set, */
     byte partner_floor  /* and the floor that holds for that one */
@@ -115,7 +129,10 @@ typedef Directory {
     ; byte met[N]
 #endif
 }
-Directory dir[N];
+Directory dir[N + 2]; /* then the last machine's other volume or process, and room for an exchange */
+
+#define LAST (N - 1)
+#define OTHER N
 
 #define END(m) (2 * dir[m].at + (dir[m].tail != 0))
 #define ACTIVE(m) (dir[m].cluster && dir[m].status == RUNS)
@@ -129,7 +146,8 @@ short acknowledged;
 byte survivors;    /* those that were recovered */
 byte token;        /* the highest zxid that a client has seen */
 bool pair_is_unsettled; /* a member was damaged before it had seen its present voters at work */
-byte writes, changes, wipes, damages, recoveries;
+byte writes, changes, wipes, damages, recoveries, losses, mounts, replacements;
+bool twin_holds_the_id; /* dir[LAST] is the process that was started second */
 
 /* Who could win an election now, and the arguments of an action. All are 0 between actions. */
 byte electable, m, p, set, before;
@@ -138,6 +156,7 @@ byte electable, m, p, set, before;
 hidden byte i, j, k, view, votes, ok, best;
 hidden byte no_acknowledged_write_is_lost, one_cluster_is_writable, tokens_only_grow;
 hidden byte repair_does_not_deadlock, repair_follows_the_membership, newest_seed_is_kept;
+hidden byte processes_do_not_take_turns, last_copy_is_kept, known_cluster_is_not_bootstrapped_again;
 
 #define CHECK(invariant, condition) invariant = (condition); assert(invariant)
 
@@ -307,16 +326,19 @@ inline earlier_life() {
 
 #define IN_FILES (FOUNDERS | OBSERVERS)
 #define ANSWERS_BLANK(a) (IN(IN_FILES, a) && !dir[a].cluster)
-#define SEED(a) (dir[a].status == REJOINS -> 0 : dir[a].at)
+#define SEED(a) dir[a].at
 
 byte founding_seed;
 
 /* The members in `set` have answered m that they are in no cluster. */
 inline found() {
-    ok = (set & FOUNDERS) == FOUNDERS && dir[m].status != REJOINS;
+    ok = (set & FOUNDERS) == FOUNDERS;
     EACH(i) {
         if
         :: IN(set, i) ->
+#ifndef MEETING_IS_FORGOTTEN
+            ok = ok && dir[i].status != REJOINS;
+#endif
             j = log[SEED(i)].zxid; k = log[SEED(m)].zxid;
             ok = ok && (j < k || (j == k && (i >= m || !IN(FOUNDERS, i))));
 #ifndef HIGHEST_SEED_WINS
@@ -335,19 +357,24 @@ inline found() {
             ok = ok && !(SEED(i) == NEWEST && SEED(m) == COPY)
         fi
     }
-    /* Assumed: nobody empties every voter of the files while another member still has the cluster. */
+    /* Assumed: nobody empties every voter of the files while another member, or its volume, has the cluster. */
     EACH(i) {
 #ifdef FOUNDERS_ALL_WIPED
         CHECK(one_cluster_is_writable, !ok || !IN(electable, i))
 #else
-        ok = ok && !dir[i].cluster
+        ok = ok && !dir[i].cluster && !dir[OTHER].cluster
 #endif
     }
     if
     :: ok ->
         acknowledged = 0; token = 0;
         EACH(i) {
-            if :: IN(set, i) -> acknowledged = acknowledged | log[SEED(i)].history :: else fi
+            if
+            :: IN(set, i) ->
+                CHECK(known_cluster_is_not_bootstrapped_again, dir[i].status != REJOINS);
+                acknowledged = acknowledged | log[SEED(i)].history
+            :: else
+            fi
         }
         founding_seed = dir[m].at;
         token = (founding_seed -> log[NEWEST].zxid : 0);
@@ -381,6 +408,17 @@ inline found() {
     (log[SEED(a)].cluster != log[founding_seed].cluster || log[SEED(a)].zxid > log[founding_seed].zxid))
 #endif
 
+/* The files of m are moved away: a member that runs must have all that was acknowledged of them. */
+inline set_aside() {
+    ok = false;
+    EACH(i) {
+        ok = ok || (ACTIVE(i) && (log[dir[m].kept].history & acknowledged & ~log[dir[i].at].history) == 0)
+    }
+    CHECK(last_copy_is_kept, ok);
+    dir[m].kept = 0;
+    REACHED(files_set_aside)
+}
+
 /* The blank m reaches only p: any other answer could only make it wait. */
 inline join() {
     k = dir[p].at;
@@ -391,7 +429,10 @@ inline join() {
         :: log[k].binding[m] -> REACHED(other_incarnation_denied)
         :: !log[k].binding[m] && WOULD_LOSE(k, m) -> REACHED(late_seed_denied)
         :: else -> REACHED(unbound_member_waits)
-        fi
+        fi;
+#ifdef HEALS
+        if :: !SEED(m) -> dir[m].status = REJOINS :: else fi
+#endif
     :: IN(log[k].members, m) && WELCOMES(p, m) ->
         if
         :: dir[m].status == REJOINS -> REACHED(rejoined)
@@ -400,6 +441,7 @@ inline join() {
             REACHED(seed_set_aside)
         :: else
         fi;
+        if :: dir[m].kept -> set_aside() :: else fi;
         dir[m].cluster = dir[p].cluster; dir[m].id = log[k].id[m]; dir[m].status = RUNS;
         /* A founding member of a cluster that began empty knows the first configuration. */
         dir[m].at = (dir[m].id == dir[m].cluster && log[dir[m].id].history == BIT(dir[m].id) -> dir[m].id : 0);
@@ -408,16 +450,43 @@ inline join() {
     fi
 }
 
-/* p tells m that it was removed and added again (replica/rejoin.py). */
+/* p tells m that it was removed and added again (peers/gate.py). */
 #define ADDED_AGAIN(m, p) (PEERS(m, p) && IN(log[dir[p].at].members, m) && log[dir[p].at].id[m] > dir[m].id)
 
 inline make_blank(status_after) {
-    dir[m].incarnation++;
+    dir[m].incarnation = (m == LAST && dir[OTHER].incarnation > dir[m].incarnation ->
+        dir[OTHER].incarnation : dir[m].incarnation) + 1;
+    dir[m].kept = 0;
     dir[m].cluster = 0; dir[m].id = 0; dir[m].at = 0; dir[m].tail = 0; dir[m].status = status_after;
     end_repair(m);
 #ifdef NO_BINDINGS
     EACH(i) { dir[m].met[i] = 0 }
 #endif
+}
+
+/* m must not take part with its files again. It asks to join under a new incarnation (replica/rejoin.py). */
+inline rejoin() {
+    best = dir[m].at;
+    make_blank(REJOINS);
+#ifdef HEALS
+    dir[m].kept = best;
+#endif
+#ifdef SET_ASIDE_AT_ONCE
+    set_aside();
+#endif
+    skip
+}
+
+inline copy_directory(to, from) {
+    dir[to].incarnation = dir[from].incarnation; dir[to].cluster = dir[from].cluster; dir[to].id = dir[from].id;
+    dir[to].at = dir[from].at; dir[to].status = dir[from].status; dir[to].kept = dir[from].kept;
+    dir[from].incarnation = 0; dir[from].cluster = 0; dir[from].id = 0;
+    dir[from].at = 0; dir[from].status = 0; dir[from].kept = 0
+}
+
+/* The last machine's other volume or process takes the place of the present one. Not together with DAMAGES. */
+inline exchange() {
+    copy_directory(N + 1, LAST); copy_directory(LAST, OTHER); copy_directory(OTHER, N + 1)
 }
 
 /* ---- Replication ---- */
@@ -489,6 +558,35 @@ inline add(added) {
 #endif
 #define MAY_PROMOTE(a) (IN(log[head].joining, a) && !log[head].outgoing && dir[a].at && LINKED(m, a))
 
+/* The process with directory d asks for the id of member a, which belongs to another one (replica/replacement.py). */
+#define APPLIES(a, d) (IN(log[head].members, a) && !log[head].outgoing && a != m && !dir[d].cluster && \
+    log[head].binding[a] && log[head].binding[a] != dir[d].incarnation)
+
+#if defined(SHARED_ADDRESS) || defined(ANY_ADDRESS)
+#define ANSWERS(is_twin) true
+#else
+#define ANSWERS(is_twin) (!(is_twin))
+#endif
+#if defined(SHARED_ADDRESS) && !defined(EVICTS_CONNECTED)
+#define IS_CONNECTED(d) (log[head].binding[LAST] == dir[d].incarnation)
+#else
+#define IS_CONNECTED(d) false /* it may be cut off just now */
+#endif
+#define MAY_REPLACE(a) (APPLIES(a, a) && (a != LAST || (ANSWERS(twin_holds_the_id) && !IS_CONNECTED(OTHER))))
+#define TWIN_MAY_REPLACE (APPLIES(LAST, OTHER) && ANSWERS(!twin_holds_the_id) && !IS_CONNECTED(LAST))
+
+/* One entry removes the old raft id, and adds a learner that is bound to the new directory. */
+inline replace_by_leader() {
+    replacements++;
+    CHECK(processes_do_not_take_turns, replacements <= wipes + losses + mounts);
+    append();
+    ok = IN(log[head].voters | log[head].joining, p);
+    remove(BIT(p)); add(BIT(p));
+    log[head].joining = log[head].joining & ~(!ok << p);
+    log[head].binding[p] = dir[p].incarnation;
+    REACHED(replaced_by_leader)
+}
+
 /* One entry. A change of the voters takes effect when it is applied, so the old quorum may commit a write after it. */
 inline propose() {
     before = head;
@@ -508,6 +606,13 @@ inline propose() {
     :: MAY_REMOVE(BIT(p)) -> d_step { changes++; append(); remove(BIT(p)); REACHED(remove_one) }
     :: MAY_REMOVE(WITH_NEXT(p)) -> d_step { changes++; append(); remove(WITH_NEXT(p)) }
     :: MAY_REMOVE(BIT(p)) -> d_step { changes++; append(); remove(BIT(p)); add(BIT(p)); REACHED(replace) }
+#endif
+#ifdef HEALS
+    :: MAY_REPLACE(p) -> d_step { replace_by_leader() }
+#endif
+#ifdef TWIN
+    :: p == LAST && TWIN_MAY_REPLACE ->
+        d_step { exchange(); twin_holds_the_id = !twin_holds_the_id; replace_by_leader(); REACHED(twin_takes_over) }
 #endif
     :: MAY_BIND(p) -> d_step { append(); log[head].binding[p] = dir[p].incarnation; REACHED(bind) }
     :: MAY_PROMOTE(p) ->
@@ -623,7 +728,10 @@ inline come_back() {
 
 active proctype protocol() {
     atomic {
-        d_step { EACH(i) { dir[i].incarnation = 1 }; skip }
+        d_step {
+            EACH(i) { dir[i].incarnation = 1 }
+            dir[OTHER].incarnation = 2
+        }
 #ifdef SEEDS
         d_step { earlier_life() }
         PERHAPS_SEED(0); PERHAPS_SEED(1); PERHAPS_SEED(2); PERHAPS_SEED(3); PERHAPS_SEED(4)
@@ -655,10 +763,16 @@ active proctype protocol() {
             if
             :: !dir[m].cluster && ACTIVE(p) -> d_step { join() }
             :: MAY_SEND(p, m) -> d_step { catch_up() }
-            :: ADDED_AGAIN(m, p) -> d_step { make_blank(REJOINS); REACHED(added_again) }
+            :: ADDED_AGAIN(m, p) -> d_step { rejoin(); REACHED(added_again) }
             :: else
             fi
         :: wipes < WIPES && IN(WIPED, m) && head -> d_step { wipes++; make_blank(RUNS); REACHED(wipe) }
+        :: losses < LOSSES && ACTIVE(m) -> d_step { losses++; rejoin(); REACHED(files_are_unusable) }
+        :: mounts < MOUNTS && m == LAST && head ->
+            d_step { mounts++; exchange(); if :: dir[m].cluster -> REACHED(volume_returns) :: else fi }
+#if defined(HEALS) && RECOVERIES
+        :: dir[m].status == EXCLUDED -> d_step { rejoin(); REACHED(given_up_member_asks_to_join) }
+#endif
 #if DAMAGES
         :: damages < DAMAGES && IN(electable, m) && !dir[m].tail ->
             if
