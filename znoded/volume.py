@@ -9,6 +9,9 @@ _OF_THE_VOLUME = frozenset(
     {"lost+found", "#recycle", "#snapshot", "@eaDir", "~snapshot", "$RECYCLE.BIN", "System Volume Information"}
 )
 
+#: In a data directory: see `member/start_marker.py`. It is no data, and so hidden like the volume's own files.
+CATCHING_UP_FILE = ".catching-up"
+
 
 def contents_of(path: str) -> set[str]:
     """The names in a directory, without those that belong to its volume. Raises OSError."""

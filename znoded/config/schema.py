@@ -240,6 +240,8 @@ class CellConfig:
         values.integer(65_536, INT32_MAX, "bytes", zero="no cap"), 0, proxy=OnProxy.IGNORED
     )
     log_tail_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB, proxy=OnProxy.IGNORED)
+    #: As the leader, replace a member that comes back without its data.
+    auto_replace: bool = key(values.boolean, True, proxy=OnProxy.IGNORED)
 
 
 @dataclass(frozen=True, slots=True)

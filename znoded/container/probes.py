@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from znoded.container import ContainerError
+from znoded.volume import CATCHING_UP_FILE
 
 TIMEOUT_S = 4
 ANSWER_BYTES_MOST = 1 << 16
@@ -29,6 +30,7 @@ class Listeners(NamedTuple):
     admin_host: str = "localhost"
     admin_port: int = 0
     is_standalone: bool = False
+    data_dir: str = ""
 
 
 def _scratch_directories() -> list[str]:
@@ -71,13 +73,15 @@ def _ask(host: str, port: int, request: bytes) -> str:
 
 
 def health() -> int:
-    """0 if the server answers; a standalone one must also serve. Raises ContainerError.
+    """0 if the server answers. A standalone one must also serve, and a member have caught up. Raises ContainerError.
 
     A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it when not.
     """
     at = _recorded()
     answer = _ask(at.client_host, at.client_port, b"" if at.is_tls else b"srvr")
     print(answer, end="")
+    if os.path.exists(os.path.join(at.data_dir or os.environ.get("ZOO_DATA_DIR", "/data"), CATCHING_UP_FILE)):
+        raise ContainerError("the member has not caught up with its cluster yet, or does not vote yet")
     return 0 if at.is_tls or "\nMode: " in answer or (answer and not at.is_standalone) else 1
 
 

@@ -166,9 +166,8 @@ def _listeners(config: Config) -> probes.Listeners:
     admin = [config.admin.listen] if config.admin.listen and not config.admin.tls else []
     client_host, client_port = _address([*config.client.listen, *config.client.tls_listen])
     admin_host, admin_port = _address(admin)
-    return probes.Listeners(
-        client_host, client_port, not config.client.listen, admin_host, admin_port, not config.cell.members
-    )
+    is_tls, is_standalone = not config.client.listen, not config.cell.members
+    return probes.Listeners(client_host, client_port, is_tls, admin_host, admin_port, is_standalone, config.data_dir)
 
 
 def _address(endpoints: Iterable[str]) -> tuple[str, int]:

@@ -28,13 +28,15 @@ from znoded.member.health import MemberHealth
 from znoded.member.heard_sessions import HeardSessions
 from znoded.member.leader_routes import Leader
 from znoded.member.leadership import Leadership
-from znoded.member.membership import told_members
+from znoded.member.membership import membership_command, told_members
 from znoded.member.membership_routes import Members
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.planner import ReconfigPlanner
 from znoded.member.replication import make_replica
+from znoded.member.start_marker import StartMarker
 from znoded.member.status import ReplicaStatus
 from znoded.member.tree_machine import TreeMachine
+from znoded.member.volume_watch import VolumeWatch
 from znoded.migrate.first_start import take_over_zookeeper_data
 from znoded.migrate.in_place.handover import BoardAccess, Handover
 from znoded.migrate.in_place.routes import InPlace
@@ -52,7 +54,6 @@ from znoded.status.slow_log import measured_at
 from znoded.tenants.routes import Moves
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.rejoin import give_up_identity
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 
@@ -66,10 +67,13 @@ def assemble_member(
     config: Config,
     reactor: Reactor,
     make_replica: Callable[..., Replica] = make_replica,
-    on_added_again: Callable[[], None] | None = None,
+    restart: Callable[[str], None] | None = None,
     hosting: Hosting | None = None,
 ) -> FrontEnd[Replica]:
-    """`make_replica(config, reactor, application, on_fatal)` makes its replica; tests pass one that they drive."""
+    """`make_replica(config, reactor, application, on_fatal)` makes its replica; tests pass one that they drive.
+
+    `restart(why)` stops the member and starts a new one within the process.
+    """
 
     def now_ms() -> int:
         return state.monotonic_ms()
@@ -84,6 +88,11 @@ def assemble_member(
             front_end.feed.state_doubted(doubt, *replica.digests.expected)
         heard.addresses.applied(replica.applied_index)
         cluster_proxies.tick(now_ms())
+
+    def start_again(then: Callable[[str], None], why: str) -> None:
+        availability.serving = False
+        front_end.admission.abort(lambda _connection: True)
+        reactor.callLater(0, then, why)
 
     hosting = hosting or Hosting(Listeners(reactor))
     replica = make_replica(config, reactor, lambda: application, lambda error: front_end.fail(error))
@@ -117,7 +126,8 @@ def assemble_member(
         ReconfigPlanner(state.tree, lambda: replica.configuration, partial(state.complaints.allows, "reconfig")),
         DigestReports(front_end.feed, front_end.alarms),
         front_end.feed,
-        on_added_again,
+        restart and partial(start_again, restart),
+        partial(membership_command, state.tree) if config.cell.auto_replace else None,
     )
     heard = HeardSessions(state.sessions, now_ms, lambda: replica.last_index)
     replica.bus.on(FrameKind.TELL, heard.reported)
@@ -146,7 +156,7 @@ def member_features(
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
-    member = assemble_member(config, reactor, on_added_again=partial(_rejoin, process), hosting=workers.hosting())
+    member = assemble_member(config, reactor, restart=process.restart, hosting=workers.hosting())
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
     api, api_connections = native_api(member)
     moves = Moves(reads_of(member), member.moves, replica.propose, lambda: replica.directory.meta.cell)
@@ -163,7 +173,7 @@ def member_features(
     ]
     first = [
         *process_features(process),
-        *([_bootstrap(process, replica), *beside(replica)] if config.cell.members else []),
+        *([*_while_starting(process, replica), *beside(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     handlers = front_end_handlers(member, operators.collector, workers.readiness(member))
@@ -174,6 +184,12 @@ def member_features(
         admin_listener(operators, member_router(config, access, [*handlers, *routes_of([in_place, *features])])),
         *features,
     ]
+
+
+def _while_starting(process: Process, replica: Replica) -> list[Feature]:
+    """What runs already while a member of a cluster waits for the others."""
+    parts = StartMarker(process.config.data_dir, replica, process.reactor), VolumeWatch(replica, process.reactor)
+    return [_bootstrap(process, replica), *(Feature(part.start, part.stop) for part in parts)]
 
 
 def _bootstrap(process: Process, replica: Replica) -> Feature:
@@ -227,9 +243,3 @@ def _membership(member: FrontEnd[Replica], zoo_cfg: str | None) -> Feature:
         return Feature(routes=routes)
     files = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg))
     return Feature(files.start, files.stop, routes=routes)
-
-
-def _rejoin(process: Process) -> None:
-    """Restart within the process, as a new member: whoever runs it may not restart one that exits."""
-    why = "this member was removed from the cluster and added again; it rejoins as a new member"
-    process.restart(why, partial(give_up_identity, process.config.data_dir))

@@ -38,17 +38,16 @@ class MemberOrGuest:
     def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:
         def is_waiting() -> bool:
             """With data of its own, such as a backup, it must not seem to serve that."""
-            return replica.waits_for_peers and replica.directory.meta.seed is None
+            return replica.waits_for_peers and not (replica.directory.meta.seed or replica.directory.has_old_files)
 
-        watch = Unlisted(process.config, process.reactor, is_waiting, partial(self._switch, process, _UNLISTED))
+        watch = Unlisted(process.config, process.reactor, is_waiting, partial(self._switch, process, True, _UNLISTED))
         return [Feature(watch.start, watch.stop)]
 
     def _watch_guest(self, process: Process, proxy: FrontEnd[Upstream]) -> list[Feature]:
-        watch = Guest(process.config.member, process.reactor, proxy.tree, proxy.backend, partial(self._switch, process))
+        to_member = partial(self._switch, process, False)
+        watch = Guest(process.config.member, process.reactor, proxy.tree, proxy.backend, to_member)
         return [Feature(watch.start, watch.stop)]
 
-    def _switch(self, process: Process, why: str) -> None:
-        def switch() -> None:
-            self._is_guest = not self._is_guest
-
-        process.restart(why, switch)
+    def _switch(self, process: Process, is_guest: bool, why: str) -> None:
+        self._is_guest = is_guest
+        process.restart(why)

@@ -66,8 +66,8 @@ class Process:
     garbage: GarbageCollection
     #: Ends the process, for a start that went on in the background and has failed.
     failed: Callable[[Failure], None]
-    #: Logs the reason, stops all features, calls the second argument, and starts new ones.
-    restart: Callable[[str, Callable[[], None]], None]
+    #: Logs the reason, stops all features, and starts new ones within the process.
+    restart: Callable[[str], None]
 
 
 @final
@@ -146,11 +146,10 @@ class ServerService(Service):
             await self._starting
         await stop_features(self._features)
 
-    def _restart(self, why: str, meanwhile: Callable[[], None]) -> None:
+    def _restart(self, why: str) -> None:
         def start_again(_closed: None) -> None:
             for feature in self._features:
                 feature.disconnect()
-            meanwhile()
             self._begin()
 
         if self.running and self._closing is None:

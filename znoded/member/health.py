@@ -26,7 +26,7 @@ class MemberHealth:
         self._readiness = Readiness(reactor, replica.confirm_reads, self._missing)
 
     def readiness(self) -> Deferred[str]:
-        """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
+        """Fires with what keeps the member from its role or from answering a linearizable read; empty if nothing."""
         if self._availability.is_draining:
             return succeed(DRAINING)
         if self._availability.serving and self._availability.was_founded_apart and self._replica.has_leader:
@@ -37,7 +37,7 @@ class MemberHealth:
             return succeed(self._replica.disk_fault if self._availability.serving else NOT_SERVING)
         if not self._availability.serving:
             return succeed(f"{NOT_SERVING}, or is waiting for the other members")
-        if fault := self._replica.stall or self._replica.disk_fault:
+        if fault := self._replica.stall or self._replica.disk_fault or self._replica.lacks_role:
             return succeed(fault)
         if self._availability.is_cut_off:
             return succeed(self._missing())

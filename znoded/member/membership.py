@@ -17,6 +17,7 @@ from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
+from znoded.net.wall_clock import wall_ms
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights
 from znoded.tree.refusal import Refused
@@ -115,6 +116,11 @@ def refused_change(command: bytes, refusal: Refusal) -> bytes:
 def roster_command(tree: Tree, time_ms: int) -> bytes:
     """The command by which a new leader has /zookeeper/config show the roster that the tree has."""
     return new_roster(time_ms, tree.roster, Membership.decode(tree.roster).text.encode())
+
+
+def membership_command(tree: Tree, roster: Membership, term: int) -> bytes | None:
+    """A `MembershipCommand`. It must follow the term's `roster_command`, which would take it back."""
+    return new_roster(wall_ms(), roster.encode(), roster.text.encode()) if tree.term == term else None
 
 
 class CellView(Protocol):

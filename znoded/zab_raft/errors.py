@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-#: What to do with a member of a cell whose data is damaged.
-REPLACE_MEMBER = "remove this member from the cluster, empty its data directory and add it again"
-#: The same with a standalone member, and with the only voter of a cell. One of several voters is never restored.
+#: What to do with damaged data of a standalone server, and of a cluster's only voter. Other members heal themselves.
 RESTORE_BACKUP = "restore the data directory from a backup"
 RESTORE_CLUSTER = "no other voter has the data: start a new cluster from a backup, or recover a learner"
 
@@ -19,6 +17,14 @@ class DirectoryError(StorageError):
 
 class FileDamaged(DirectoryError):
     """One of its small files, such as `meta`, is damaged or missing."""
+
+
+class Excluded(StorageError):
+    """The member must not take part with these files. It can rejoin its cluster under a new raft id."""
+
+
+class FilesChanged(StorageError):
+    """Other files have appeared under the running member, as when a volume is mounted. It has to start again."""
 
 
 class StateDiverged(StorageError):

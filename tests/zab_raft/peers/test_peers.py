@@ -353,15 +353,49 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     assert not decided.called
 
 
-def test_a_wiped_member_whose_file_lists_only_itself_founds_nothing_while_its_cluster_dials_it(
-    loop: Loop, member: Make
-) -> None:
+def test_a_wiped_member_whose_file_lists_only_itself_joins_the_cluster_that_dials_it(loop: Loop, member: Make) -> None:
     wiped, second = member(1, cell=NO_CELL), member(2)
     with capturedLogs() as events:
         (decided,) = enter(loop, wiped)
         second.peers.set_members({1: (1, wiped.address), 2: (2, second.address)}, 2)
-        loop.run_until(lambda: decided or told(events, "does not list member 2"))
+        loop.run_until(lambda: decided or told(events, "member 2 says"))
     assert not decided
+    second.handler.roster = {1: Welcome(CELL, 3, False, b"", {})}
+    loop.run_until(lambda: decided)
+    assert decided[0].welcome.raft_id == 3
+
+
+@pytest.mark.parametrize("is_given_up", [False, True])
+def test_a_member_never_joins_the_cluster_that_was_given_up(loop: Loop, member: Make, is_given_up: bool) -> None:
+    old, asking = member(1), member(2, cell=NO_CELL)
+    old.handler.roster = {2: Welcome(CELL, 4, False, b"", {})}
+    with capturedLogs() as events:
+        decided = asking.enter(
+            table_of(old, asking)._replace(was_member=True, given_up=CELL if is_given_up else NO_CELL)
+        )
+        loop.run_until(lambda: decided.called or told(events, "a cluster was known to member 2"))
+    assert decided.called != is_given_up
+
+
+def test_an_empty_member_that_has_met_a_cluster_keeps_all_from_bootstrapping(loop: Loop, member: Make) -> None:
+    first, second = member(1), member(2, cell=NO_CELL)
+    table, met = table_of(first, second), []
+    second.peers.enter_cell(table, lambda: met.append(True)).addErrback(lambda _cancelled: None)
+    loop.run_until(lambda: met)
+    first.stop()
+    with capturedLogs() as events:
+        decided = member(1, "1 anew", cell=NO_CELL, port=first.port).enter(table)
+        loop.run_until(lambda: decided.called or len(told(events, "a cluster was known to member 2")) == 2)
+    assert (decided.called, met) == (False, [True])
+
+
+def test_a_member_is_identified_at_its_address_in_the_membership(loop: Loop, member: Make) -> None:
+    first, wiped, found = member(1), member(2, cell=NO_CELL), []
+    first.peers.set_members({1: (1, first.address), 2: (2, wiped.address)}, 2)
+    first.peers.identify(2).addBoth(found.append)
+    loop.run_until(lambda: found)
+    assert found == [wiped.peers.identity]
+    assert not first.peers.is_in_contact(2)
 
 
 def test_a_sole_voter_that_nobody_dials_founds(loop: Loop, member: Make, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -465,7 +499,7 @@ def test_a_member_of_a_cell_that_was_given_up_is_told_and_the_one_that_went_on_i
     went_on = Member(loop, tmp_path / "anew", 3, cell=b"another cell, it", incarnation=incarnation, port=third.port)
     went_on.peers.set_members({3: (3, went_on.address)}, 3)
     loop.run_until(lambda: first.handler.events[-1][0] == "abandoned")
-    assert "made member 3 a new cluster. Empty the data directory" in first.handler.events[-1][1]
+    assert "made member 3 a new cluster. Add this member to that" in first.handler.events[-1][1]
     loop.settle()
     assert went_on.handler.events == []
     went_on.stop()

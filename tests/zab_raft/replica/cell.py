@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from tests.zab_raft.journal import application_of
 from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.hand_over import hand_over
-from tests.zab_raft.replica.journal import CellJournal, command, member
+from tests.zab_raft.replica.journal import CellJournal, command, member, membership_command
 from tests.zab_raft.replica.network import Network, SimulatedPeers
 from znoded.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
@@ -146,10 +146,13 @@ class TestMember:
             log_tail_bytes=cell.log_tail_bytes,
             batch_delays=cell.batch_delays,
         )
+        application = application_of(self.journal)()
+        if cell.heals:
+            application = application._replace(restart=self._restart, membership_command=membership_command)
         self.replica = Replica(
             cell.reactor,
             options,
-            application_of(self.journal),
+            lambda: application,
             self.errors.append,
             self._make_peers,
             Files(),
@@ -162,6 +165,9 @@ class TestMember:
         self.started = self.replica.start()
         self.started.addErrback(self._failed)
         return self
+
+    def _restart(self, _why: str) -> None:
+        self._cell.reactor.callLater(0, lambda: (self.kill(), self.start()))
 
     def _failed(self, failure: Failure) -> None:
         self.errors.append(cast(BaseException, failure.value))
@@ -177,12 +183,12 @@ class TestMember:
         del self._cell.network.ends[self.number]
 
     def _end(self) -> None:
-        self.log_thread.dead = True
         self.replica._life.failed = True
-        self.replica._store.close()
-        self.replica.directory.close()
+        self.replica._startup.close()
         self._peers.is_open = False
-        self.log_thread.log.close()
+        if self.replica.has_entered:
+            self.log_thread.dead = True
+            self.log_thread.log.close()
 
     def stop(self) -> None:
         self._cell.result_of(self.replica.stop())
@@ -212,7 +218,9 @@ class Cell:
         log_tail_bytes: int = 1 << 16,
         batch_delays: bool = True,
         level: int = Level.BASE,
+        heals: bool = False,
     ) -> None:
+        self.heals = heals
         self.level = level
         self.batch_delays = batch_delays
         self.directory = directory

@@ -194,6 +194,11 @@ class CellJournal:
             self._roster = Membership.decode(command[start : start + length])
 
 
+def membership_command(roster: Membership, _term: int) -> bytes:
+    encoded = roster.encode()
+    return MADE + _LENGTH.pack(len(encoded)) + encoded + b"id%d 1 replaces" % max(roster.members)
+
+
 def original(command: bytes) -> bytes:
     if command.startswith(MADE):
         (length,) = _LENGTH.unpack_from(command, len(MADE))

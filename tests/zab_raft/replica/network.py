@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import lmdb
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, succeed
 
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
@@ -92,7 +92,7 @@ class SimulatedPeers:
     """The `Peers` of one member."""
 
     def __init__(self, network: Network, identity: Identity, path: str, handler: PeerHandler) -> None:
-        self.incarnations = Incarnations(path)
+        self.incarnations = Incarnations(path, is_blank=identity.blank)
         self.network = network
         self.identity = identity
         self.handler = handler
@@ -144,6 +144,12 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)
         return self._knows(raft_id) and other is not None and self.network.reaches(self, other)
 
+    is_in_contact = connected
+
+    def identify(self, raft_id: int) -> Deferred[Identity]:
+        other = self.network.ends.get(self.members[raft_id][0])
+        return succeed(other.identity) if other and self.network.reaches(self, other) else fail(ConnectionError())
+
     def lossy(self) -> set[int]:
         return set()
 
@@ -192,7 +198,7 @@ class SimulatedPeers:
 
     _table: Table | None = None
 
-    def enter_cell(self, table: Table) -> Deferred[Decision]:
+    def enter_cell(self, table: Table, on_met: object) -> Deferred[Decision]:
         self._table = table
         decided: Deferred[Decision] = Deferred()
         self._ask(table, decided)

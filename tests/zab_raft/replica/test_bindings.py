@@ -10,13 +10,12 @@ import pytest
 from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import member
 from tests.zab_raft.replica.test_membership_changes import change, voters
-from tests.zab_raft.replica.test_repair import flip_in_checkpoint, refusal
+from tests.zab_raft.replica.test_repair import exclude, flip_in_checkpoint, refusal
 from tests.zab_raft.replica.test_seeds import Backups, seeded, stop_waiting
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
-from znoded.zab_raft.replica.rejoin import give_up_identity
 
 
 def recorded(at: TestMember) -> dict[int, str]:
@@ -126,7 +125,7 @@ def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(qu
     cell[1].kill()
     change(cell, 2, "2", "3")
     change(cell, 2, "1", "2", "3")
-    give_up_identity(str(cell[1].directory))
+    exclude(cell[1])
 
     alone = Cell(quick_path / "cell", members=1)
     alone[1].start()
@@ -134,7 +133,7 @@ def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(qu
     assert not alone[1].started.called
     stop_waiting(alone[1])
     alone.roster = Membership()
-    assert "belongs to a removed member" in str(alone[1].start().errors[0])
+    assert "belongs to a cluster member" in str(alone[1].start().errors[0])
 
     cell[1].start()
     cell.run_until(lambda: voters(cell, 2) == {2, 3, 4} and set(written) <= set(cell[1].journal.effects))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -12,17 +13,19 @@ import pytest
 from tests.zab_raft.damage import flip_byte, flip_stored_value, flip_text
 from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
+from znoded.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail
-from znoded.zab_raft.errors import REPLACE_MEMBER, StateDiverged
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.errors import Excluded, StateDiverged
+from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START, note_failure
 from znoded.zab_raft.storage import checkpointer
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.segment import HEADER_BYTES
 
 
 @pytest.fixture
 def cell(quick_path: Path) -> Cell:
-    made = Cell(quick_path, log_tail_bytes=0).start()
+    made = Cell(quick_path, log_tail_bytes=0, level=Level.SAFETY).start()
     made.write(1, 5, 100)
     made.settle()
     for number in made.members:
@@ -41,6 +44,20 @@ def flip_in_checkpoint(member: TestMember) -> None:
 def refusal(member: TestMember) -> str:
     (error,) = member.start().errors
     return str(error)
+
+
+def exclude(stopped: TestMember) -> None:
+    with closing(DataDirectory.existing(str(stopped.directory))) as directory:
+        note_failure(directory, Excluded("it was replaced"))
+
+
+def waits_to_rejoin(member: TestMember) -> bool:
+    """It starts as an empty member, which is not let in."""
+    member.start()
+    member._cell.run(1)
+    is_waiting = member.replica.directory.has_old_files and not member.replica.has_entered
+    member.kill()
+    return is_waiting
 
 
 DAMAGE: dict[str, Callable[[TestMember], None]] = {
@@ -123,13 +140,11 @@ def test_files_that_are_whole_again_at_the_next_start_are_kept(cell: Cell) -> No
 
 
 @pytest.mark.parametrize("lost", ["log", "meta"])
-def test_member_that_may_have_lost_a_vote_is_to_be_replaced_and_never_restored(cell: Cell, lost: str) -> None:
+def test_member_that_may_have_lost_a_vote_waits_to_be_replaced(cell: Cell, lost: str) -> None:
     cell[2].kill()
     shutil.rmtree(cell[2].directory / "log") if lost == "log" else flip_byte(cell[2].directory / "meta", 40)
-    for _ in range(2):
-        message = refusal(cell[2])
-        assert message.endswith(REPLACE_MEMBER)
-        assert "restore" not in message.removeprefix(str(cell.directory))
+    assert waits_to_rejoin(cell[2])
+    assert waits_to_rejoin(cell[2])
 
 
 def test_member_that_lost_its_tail_stays_out_after_the_next_election(cell: Cell) -> None:
@@ -147,7 +162,7 @@ def test_member_that_lost_its_tail_stays_out_after_the_next_election(cell: Cell)
         cell.run(1)
     member.kill()
     cell.elect(3)
-    assert "is excluded from its cluster" in refusal(member)
+    assert waits_to_rejoin(member)
 
 
 def test_diverged_member_takes_the_state_of_the_leader(cell: Cell) -> None:

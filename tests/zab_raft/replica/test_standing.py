@@ -12,7 +12,8 @@ from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command, member
 from tests.zab_raft.replica.test_membership_changes import change
 from tests.zab_raft.replica.test_quorum_loss import lose_majority, recover, survivor
-from tests.zab_raft.replica.test_repair import refusal
+from tests.zab_raft.replica.test_repair import refusal, waits_to_rejoin
+from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import LogEnd, Partner, VoteRequest
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import RESTORE_CLUSTER, DirectoryError
@@ -29,11 +30,11 @@ def damage(stopped: TestMember) -> str:
 
 
 def test_a_member_that_was_given_up_stays_out_until_it_is_recovered_itself(quick_path: Path) -> None:
-    cell = Cell(quick_path).start()
+    cell = Cell(quick_path, level=Level.SAFETY).start()
     cell[1].replica._peer_events.abandoned("the cluster was given up")
     cell[1].kill()
-    assert "given up" in refusal(cell[1])
-    assert "given up" in refusal(cell[1])
+    assert waits_to_rejoin(cell[1])
+    assert waits_to_rejoin(cell[1])
     recover(cell[1].directory)
     assert not cell[1].start().errors
 

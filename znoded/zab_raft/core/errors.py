@@ -39,5 +39,5 @@ class LostTail(CoreFailure):
     """The leader knows entries to be stored here that are not here.
 
     They were acknowledged and lost, so that this member may have voted or counted for what it no longer holds. It must
-    not be refilled under its id: it has to be removed, wiped, and to join again under a new id.
+    not be refilled under its id: it has to join again under a new one.
     """

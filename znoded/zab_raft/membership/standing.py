@@ -1,7 +1,7 @@
 """`DATA/standing`: this member's place in the membership, for a start that cannot read the checkpoint or the log.
 
 It is stored whenever an applied entry changes it, before the member acts on that entry. The file also tells that a
-directory has been in a cluster, after its `meta` has forgotten that.
+directory has been in a cluster or has met one, where its `meta` does not.
 """
 
 from __future__ import annotations
@@ -46,8 +46,12 @@ class Standing(NamedTuple):
         return Partner(self.other_voters[0], self.pair_committed)
 
 
+#: Of an empty member that has met a cluster.
+OUTSIDE = Standing("", 0, ())
+
+
 def has_been_member(path: str) -> bool:
-    """Whether this data directory is or was in a cluster."""
+    """Whether this data directory is or was in a cluster, or has met one."""
     return os.path.exists(os.path.join(path, FILE_NAME))
 
 

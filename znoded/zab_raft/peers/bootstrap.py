@@ -4,6 +4,7 @@ A blank member asks all others of its table, in rounds. If any welcomes it, it j
 the same raft id: each knows what it has seen, and one alone may have seen that the id belongs to a disk that was lost.
 The lowest-numbered voter founds a new cell when all voters are there, blank, and have the same table. A majority would
 not do: those whose disks were lost are blank too, and the one that they do not reach may be all that is left of a cell.
+A blank member that knows of a cell takes no part in a founding, so members that are wiped in turn start no second one.
 
 A member whose directory is a seed (a state from a backup, an import or a standalone server) counts as blank, so it can
 no more split a living cell than an empty one. But the member with the highest seed founds the cell, not the lowest.
@@ -22,6 +23,7 @@ from typing import NamedTuple
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
+from znoded.zab_raft.peers.identity import NO_CELL
 
 HISTORY_BYTES = 16
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
@@ -43,8 +45,9 @@ class Table(NamedTuple):
 
     `voters` are member numbers; `addresses` are member number -> "host:port", all members, its own included.
     `seed` is where this member's seed ends, if it has one. `was_standalone`: the seed is the directory that a
-    standalone server ran on. `was_member`: the directory has been in a cell before. `migrates`: the member has
+    standalone server ran on. `was_member`: the directory has been in a cell, or has met one. `migrates`: the member has
     `[migrate]`. The first leader decides whether the cell follows ZooKeeper, so all founders must agree on that.
+    `given_up` is a cell that the member must not join: a recovery has taken its place.
     """
 
     digest: bytes
@@ -54,10 +57,13 @@ class Table(NamedTuple):
     was_standalone: bool = False
     was_member: bool = False
     migrates: bool = False
+    given_up: bytes = NO_CELL
 
     @property
     def answer(self) -> Blank | Seeded:
         """What this member tells the others while it is in no cell."""
+        if self.was_member:
+            return _WAS_MEMBER
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Blank(digest)
@@ -114,6 +120,8 @@ class Denied(NamedTuple):
 
 
 Answer = Blank | Seeded | Welcome | Denied
+#: No table has this digest, so older versions do not found a cell with such a member either.
+_WAS_MEMBER = Blank(b"was in a cluster")
 
 ANSWER_BYTES_LIMIT = 1 << 20
 DIGEST_BYTES_LIMIT = 64
@@ -253,12 +261,18 @@ def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers
     if unlisted := set(callers) - table.addresses.keys():
         return Wait(
             f"a running cluster has this member's number and address, and this member's configuration does not list "
-            f"{_members(unlisted)} of it: add its members to cluster.members, or stop them; then restart this member"
+            f"{_members(unlisted)} of it, which did not answer: add its members to cluster.members"
         )
     return _found(own_number, table, answers)
 
 
 def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Decision:
+    everybody = {**answers, own_number: table.answer}
+    if former := [number for number, answer in everybody.items() if answer == _WAS_MEMBER]:
+        return Wait(
+            f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
+            "data. If all data is lost, stop all members, empty their data directories and restore a backup"
+        )
     digests = {number: each.digest if isinstance(each, Blank | Seeded) else None for number, each in answers.items()}
     opposite = table._replace(migrates=not table.migrates).answer.digest
     if others := [number for number, digest in digests.items() if digest == opposite]:
@@ -274,7 +288,6 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
         )
     if others := [number for number, digest in digests.items() if digest != table.answer.digest]:
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's")
-    everybody = {**answers, own_number: table.answer}
     seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
     if _have_diverged(seeds.values()):
         return Wait(
@@ -286,11 +299,6 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
         return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
-    if table.was_member:
-        return Wait(
-            "this data directory is of a removed member, and may only rejoin its cluster; to start a new one, empty "
-            "it, or use it as the backup for `znoded restore`"
-        )
     missing = table.voters - answers.keys() - {own_number}
     if missing:
         return Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")

@@ -16,6 +16,8 @@ from znoded.zab_raft.peers.proxies import ProxyDoor
 NOT_IN_A_CELL_YET = "is not in a cell yet"
 #: How the verdict ends that makes a removed member rejoin. The dialler acts on this text, so it must not change.
 ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
+#: Part of the reason why a member ends that a recovery gave up. It is stored in `repair`, so it must not change.
+GIVEN_UP = "which was given up: `znoded recover`"
 CALLERS_LIMIT = 256
 
 
@@ -33,7 +35,7 @@ class Gate:
     `members` is raft id -> (member number, "host:port"), `highest_id` the greatest raft id there ever was.
     `on_abandoned(reason)` is called when a member of this cell turns out to have gone on without it, and
     `on_added_again()` when one reports that this member was removed and has a new raft id. `callers` are the
-    numbers of the members of a cell that have dialled this one while it was blank.
+    members of a cell that have dialled this one while it was blank: number -> the address that they announced.
     """
 
     def __init__(
@@ -53,7 +55,7 @@ class Gate:
         self._secret = secret
         self.members: Mapping[int, tuple[int, str]] = {}
         self.highest_id = 0
-        self.callers: set[int] = set()
+        self.callers: dict[int, str] = {}
         self.levels = Levels()
         self.pinning = pinning or Pinning({})
         self.proxy_door = proxy_door
@@ -91,7 +93,7 @@ class Gate:
         if hello.purpose is Purpose.ENTER:
             return self.levels.why_too_old(other.number, hello.versions)  # the rest is in the answer that it gets
         if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
-            self.callers.add(other.number)
+            self.callers[other.number] = hello.address
         if self._was_added_again(hello):
             return f"{_name(other)} {ADDED_AGAIN}"
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
@@ -168,8 +170,8 @@ class Gate:
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
-                f"{cells}, which was given up: `znoded recover` made member {other.number} a new cluster. Empty the "
-                "data directory of this member, and add it to the new cluster with reconfig"
+                f"{cells}, {GIVEN_UP} made member {other.number} a new cluster. Add this member to that with "
+                "`znoded members add`, and start it again"
             )
         return cells
 
@@ -178,7 +180,9 @@ def why_replaced(number: int, raft_id: int) -> str:
     """What a member is told whose raft id belongs to another data directory."""
     return (
         f"the data directory of member {number} (raft id {raft_id}) is not the one that this cluster knows: it was "
-        f"lost or replaced; remove the member and add it again with reconfig, or run `znoded members replace {number}`"
+        "lost or replaced; with cluster.auto_replace the leader replaces the member once it answers at its peer "
+        "address and the old process is gone; otherwise remove the member and add it again with reconfig, or run "
+        f"`znoded members replace {number}`"
     )
 
 

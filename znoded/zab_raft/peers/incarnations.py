@@ -6,7 +6,7 @@ It is the one that the cluster has bound the id to. Until this member knows of a
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from znoded.zab_raft.errors import DirectoryError
@@ -19,27 +19,26 @@ _HEAD = f"znoded peers\nformat {FORMAT}\n"
 
 
 class Incarnations:
-    """Raft id -> incarnation. Only grows: an id is used once."""
+    """Raft id -> incarnation. An id keeps its own until it is removed from the cluster."""
 
-    def __init__(self, directory: str, files: Files | None = None) -> None:
-        """Read the file in this data directory, if there is one. Raises DirectoryError if it is damaged."""
+    def __init__(self, directory: str, files: Files | None = None, *, is_blank: bool = False) -> None:
+        """Read the file in this data directory, unless the member is blank. Raises DirectoryError if it is damaged."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
-        try:
-            with open(self._path, "rb") as file:
+        if not is_blank:
+            with suppress(FileNotFoundError), open(self._path, "rb") as file:
                 self._known = _decode(file.read(), self._path)
-        except FileNotFoundError:
-            pass
 
     @property
     def known(self) -> Mapping[int, bytes]:
         return self._known
 
-    def bind(self, bindings: Mapping[int, bytes]) -> None:
+    def bind(self, bindings: Mapping[int, bytes], has_left: Callable[[int], bool] = lambda raft_id: False) -> None:
         """Go by the cluster's bindings. They are durable in the log; the file keeps them through a repair."""
         if not bindings.items() <= self._known.items():
-            self._known = {**self._known, **bindings}
+            kept = {raft_id: each for raft_id, each in self._known.items() if not has_left(raft_id)}
+            self._known = {**kept, **bindings}
             with suppress(OSError):
                 self._files.replace(self._path, _encode(self._known))
 

@@ -39,13 +39,19 @@ log = Logger()
 
 
 class Entering:
-    """Fires `decided` with `Found` or `Join`, unless that is cancelled."""
+    """Fires `decided` with `Found` or `Join`, unless that is cancelled.
 
-    def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float]) -> None:
+    `on_met()` is called once if an empty member meets a cluster that does not welcome it yet.
+    """
+
+    def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:
         self.decided: Deferred[Decision] = Deferred(lambda _: self.stop())
         self._dialler = dialler
         self._number = dialler.gate.identity.number
-        self._table = table
+        self.table = table
+        self._on_met = on_met
+        self._addresses: dict[int, str] = {}
+        self._has_met_cluster = False
         self._random = random
         self._answers: dict[int, Answer] = {}
         self._incarnations: dict[int, bytes] = {}
@@ -58,7 +64,7 @@ class Entering:
 
     def start(self) -> None:
         """Begin the first round."""
-        if self._table.voters == {self._number}:
+        if self.table.voters == {self._number}:
             self._call = self._dialler.reactor.callLater(LISTEN_S, self._begin_round)
         else:
             self._begin_round()
@@ -67,7 +73,8 @@ class Entering:
         self._answers.clear()
         self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
         self._call = self._dialler.reactor.callLater(ROUND_S, self._end_round)
-        others = {number: where for number, where in self._table.addresses.items() if number != self._number}
+        self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # its file may be out of date
+        others = {number: where for number, where in self._addresses.items() if number != self._number}
         for number, address in others.items():
             self._asking[number] = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
         for number, asking in list(self._asking.items()):
@@ -89,9 +96,15 @@ class Entering:
 
     def _ask(self, number: int, connection: Dialled) -> None:
         self._connections.append(connection)
+        if not connection.other.blank:
+            self._has_met_cluster = True
+            if connection.other.cell == self.table.given_up:
+                self._tell(number, "it is still in the cluster that was given up")
+                self._over(number)
+                return
         connection.open(ANSWER_BYTES_LIMIT, ANSWER_BYTES_LIMIT, partial(self._answered, number, connection))
         connection.on_ended = partial(self._ended, number)
-        connection.send(frame(self._table.question))
+        connection.send(frame(self.table.question))
 
     def _answered(self, number: int, connection: Dialled, payload: bytes) -> None:
         self._answers[number] = decode_answer(payload)
@@ -116,7 +129,7 @@ class Entering:
             log.info(
                 "no answer from member {number} at {address}: {why}; retrying",
                 number=number,
-                address=self._table.addresses[number],
+                address=self._addresses[number],
                 why=why,
             )
 
@@ -125,11 +138,11 @@ class Entering:
             self._end_round()
 
     def _wait_for_learners(self) -> Wait | None:
-        missing = sorted(self._table.addresses.keys() - self._incarnations.keys())
+        missing = sorted(self.table.addresses.keys() - self._incarnations.keys())
         now_s = self._dialler.reactor.seconds()
         if self._learners_due_s is None:
             self._learners_due_s = now_s + LEARNERS_S
-        if not missing or self._table.seed or now_s >= self._learners_due_s:
+        if not missing or self.table.seed or now_s >= self._learners_due_s:
             return None
         return Wait(f"learner {missing[0]} did not answer and may have data; going on without it in {LEARNERS_S:g} s")
 
@@ -137,12 +150,18 @@ class Entering:
         for number in self._asking:
             self._tell(number, f"timed out after {ROUND_S:g} s")
         self.stop()
-        decision = decide(self._number, self._table, self._answers, self._dialler.gate.callers)
+        callers = self._dialler.gate.callers
+        has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.seed)
+        if has_met:
+            self.table = self.table._replace(was_member=True)
+        decision = decide(self._number, self.table, self._answers, callers)
         if isinstance(decision, Found):
             decision = self._wait_for_learners() or Found(self._incarnations)
         if not isinstance(decision, Wait):
             self.decided.callback(decision)
             return
+        if has_met:
+            self._on_met()
         if decision.why != self._why:
             self._why = decision.why
             log.info("waiting to bootstrap or join the cluster: {why}", why=decision.why)

@@ -41,7 +41,7 @@ from znoded.zab_raft.peers.bootstrap import (
     encode_answer,
     seed_in,
 )
-from znoded.zab_raft.peers.dialler import Connect, Dialler, connector
+from znoded.zab_raft.peers.dialler import Connect, Dialled, Dialler, connector
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
@@ -173,7 +173,7 @@ class Peers:
         self._snapshot_bytes_per_second = snapshot_bytes_per_second
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
-        self.incarnations = Incarnations(directory)
+        self.incarnations = Incarnations(directory, is_blank=identity.blank)
         pinning = None
         if tls is not None:
             addresses = {number: listing.address for number, listing in self._configured.items()}
@@ -201,7 +201,6 @@ class Peers:
         self._incoming_control: dict[int, Incoming] = {}
         self._absent: set[int] = set()
         self._entering: Entering | None = None
-        self._answer_while_blank: Answer = Blank(b"")
         self._streams: dict[int, SnapshotStream] = {}
         self._receivers: dict[Incoming, SnapshotReceiver] = {}
         self._sending_pool = ThreadPool(0, SENDING_THREADS, "snapshots out")
@@ -249,13 +248,12 @@ class Peers:
         query.start()
         return query.answered
 
-    def enter_cell(self, table: Table) -> Deferred[Decision]:
+    def enter_cell(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
         """For a blank member: ask the others until it is clear that it is to `Found` a cell or to `Join` one.
 
-        It can be cancelled, and is by `stop`.
+        It can be cancelled, and is by `stop`. For `on_met` see `Entering`.
         """
-        self._answer_while_blank = table.answer
-        self._entering = Entering(self._dialler, table, self._random)
+        self._entering = Entering(self._dialler, table, self._random, on_met)
         self._entering.start()
         return self._entering.decided.addCallback(self._entered)
 
@@ -314,6 +312,14 @@ class Peers:
         """Whether frames can be sent to the member now."""
         link = self._links.get(raft_id)
         return link is not None and link.connected
+
+    def is_in_contact(self, raft_id: int) -> bool:
+        """Whether there is a connection to or from the member."""
+        return self.connected(raft_id) or raft_id in self._incoming
+
+    def identify(self, raft_id: int) -> Deferred[Identity]:
+        """Who answers, and proves it, at the address that the membership has for this member. Fails if nobody does."""
+        return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
 
     def fault(self, raft_id: int) -> str:
         """What is wrong with the network to a member that is `connected`; empty if nothing is known to be."""
@@ -536,7 +542,7 @@ class Peers:
 
     def _answer_to(self, connection: Incoming, other: Identity, seed: SeedMark | None) -> Answer:
         if self._gate.identity.blank:
-            return self._answer_while_blank
+            return self._entering.table.answer if self._entering else Blank(b"")
         is_listed = any(number == other.number for number, _ in self._gate.members.values())
         if is_listed and (why := self._why_not_pinned(connection)):  # it may have been added since its handshake
             return Denied(NO_RAFT_ID, why)
@@ -581,6 +587,11 @@ class Peers:
     def _stop_pools(self, _: object) -> None:
         self._sending_pool.stop()
         self._receiving_pool.stop()
+
+
+def _identity_at(connection: Dialled) -> Identity:
+    connection.close()
+    return connection.other
 
 
 def _announced(connection: Incoming) -> str:

@@ -63,7 +63,7 @@ class FrameKind(IntEnum):
     USAGE = 15
     #: Bytes, for every member: the proxies that follow the sender.
     PROXIES = 16
-    #: Bytes, for the leader: a blank member asks for a raft id that is not bound yet.
+    #: Bytes, for the leader: a blank member asks for a raft id that is not bound to it.
     APPLICANT = 24
     #: A `Verdict` of the leader.
     DIGEST_VERDICT = 25

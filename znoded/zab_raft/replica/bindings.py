@@ -1,7 +1,8 @@
 """Who may vote: the cluster binds each raft id to one incarnation of a data directory, and never to another.
 
 The founder binds the members that answered it. Every other binding is committed in the log, and a blank member is given
-its id only after that. So no two directories ever hold one id, whichever members they meet.
+its id only after that. So no two directories ever hold one id, whichever members they meet. A blank member
+whose id is taken gets a new one: see `replacement`.
 
 Below feature level 4 there are no bindings, and each member goes by the first incarnation that it saw.
 """
@@ -19,6 +20,7 @@ from znoded.zab_raft.peers.gate import why_replaced
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.replacement import Replacer
 from znoded.zab_raft.replica.state import CellState
 
 _APPLICANT = Struct(">Q16s")
@@ -27,36 +29,48 @@ _APPLICANT = Struct(">Q16s")
 class Binder:
     """Judges blank members by the bindings, and at the leader says which bindings to commit."""
 
-    def __init__(self, peers: Peers) -> None:
+    def __init__(self, peers: Peers, replacer: Replacer) -> None:
         self._peers = peers
+        self._replacer = replacer
         self._applicants: dict[int, bytes] = {}
 
     def why_not(self, node: Node, cell: CellState, other: Identity, raft_id: int, seed: SeedMark | None) -> str:
-        """Why a blank member does not get this id now; empty if it does. The leader is asked to bind a free id."""
-        if raft_id in cell.bindings:
-            return "" if cell.bindings[raft_id] == other.incarnation else why_replaced(other.number, raft_id)
-        if self._peers.levels.required < Level.SAFETY:
+        """Why a blank member does not get this id now; empty if it does. The leader is asked to make way for it."""
+        owner = self._owner(cell, raft_id)
+        has_bindings = raft_id in cell.bindings or self._peers.levels.required >= Level.SAFETY
+        if cell.bindings.get(raft_id) == other.incarnation or (not has_bindings and owner in (None, other.incarnation)):
             return ""
-        if seed and cell.would_lose(raft_id, seed):
+        if seed and owner is None and cell.would_lose(raft_id, seed):
             return (
                 f"the data of member {other.number} (zxid {seed.zxid:#x}) is not in the cluster, which was "
                 "bootstrapped while that member was away; if it is not needed, empty its data directory"
             )
         applicant = _APPLICANT.pack(raft_id, other.incarnation)
         if node.role is Role.LEADER:
-            self.take_applicant(node, applicant)
+            self.take_applicant(node, cell, applicant)
         else:
             self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
-        if raft_id in node.configuration.deciders:
+        if self._is_taken(node, cell, raft_id, other.incarnation):
             return why_replaced(other.number, raft_id)
         return f"the leader has not recorded the data directory of member {other.number} yet"
 
-    def take_applicant(self, node: Node, applicant: bytes) -> None:
-        """A blank member asks for an id. A voter's is never free: some directory has had it, recorded or not."""
-        if len(applicant) == _APPLICANT.size and node.role is Role.LEADER:
-            raft_id, incarnation = _APPLICANT.unpack(applicant)
-            if raft_id in node.configuration.learners:
-                self._applicants[raft_id] = incarnation
+    def take_applicant(self, node: Node, cell: CellState, applicant: bytes) -> None:
+        """A blank member asks for an id."""
+        if len(applicant) != _APPLICANT.size or node.role is not Role.LEADER:
+            return
+        raft_id, incarnation = _APPLICANT.unpack(applicant)
+        if self._is_taken(node, cell, raft_id, incarnation):
+            self._replacer.asked(raft_id, incarnation)
+        elif raft_id in node.configuration.learners:
+            self._applicants[raft_id] = incarnation
+
+    def _owner(self, cell: CellState, raft_id: int) -> bytes | None:
+        return cell.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
+
+    def _is_taken(self, node: Node, cell: CellState, raft_id: int, incarnation: bytes) -> bool:
+        """By another directory. A voter's id is never free: some directory has had it, recorded or not."""
+        owner = self._owner(cell, raft_id)
+        return raft_id in node.configuration.deciders if owner is None else owner != incarnation
 
     def due(self, node: Node, cell: CellState) -> ConfChange | None:
         """At the leader: the change that binds what can be bound now. Applicants are forgotten, they ask again."""

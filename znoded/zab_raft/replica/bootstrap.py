@@ -160,7 +160,7 @@ def seed_origin(directory: DataDirectory, store: Checkpoint, member: int, standa
     meta = directory.meta
     if standalone and has_been_member(directory.path):
         raise DirectoryError(
-            f"{directory.path} belongs to a removed member of a cluster; start it with that cluster's "
+            f"{directory.path} belongs to a removed or joining member of a cluster; start it with that cluster's "
             "[cluster.members] in its configuration, or use another data directory"
         )
     if meta.seed is Origin.SET_ASIDE:

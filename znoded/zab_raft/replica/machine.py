@@ -165,6 +165,10 @@ class DigestListener(Protocol):
         """The state of this member differed from the cluster's at this index. May be repeated."""
 
 
+#: Makes the command by which the leader of a term puts a membership in force; None while that is too early in the term.
+MembershipCommand = Callable[[Membership, int], bytes | None]
+
+
 class Application(NamedTuple):
     """All that a replica calls."""
 
@@ -174,5 +178,7 @@ class Application(NamedTuple):
     digests: DigestListener
     #: Takes the proxies that dial the peer port.
     proxies: Proxies | None = None
-    #: Called when this member turns out to have been removed and added again; see `rejoin`.
-    added_again: Callable[[], None] | None = None
+    #: Called with the reason, in place of `on_fatal`, for a failure that a new start gets over.
+    restart: Callable[[str], None] | None = None
+    #: With this, a leader replaces the members that come back without their data.
+    membership_command: MembershipCommand | None = None

@@ -14,7 +14,9 @@ from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.bindings import Binder
+from znoded.zab_raft.replica.machine import MembershipCommand
 from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.replacement import Replacer
 from znoded.zab_raft.replica.state import Addresses, CellState
 from znoded.zab_raft.storage.directory import DataDirectory
 
@@ -31,6 +33,7 @@ class MembershipTracker:
         options: CellOptions,
         roster: Callable[[], Membership],
         leads: Callable[[], bool],
+        membership_command: MembershipCommand | None,
     ) -> None:
         self._node = node
         self._peers = peers
@@ -39,7 +42,8 @@ class MembershipTracker:
         self._roster = roster
         self._leads = leads
         self.cell = cell
-        self._binder = Binder(peers)
+        self._replacer = Replacer(node, peers, options.core.election_ticks, membership_command)
+        self._binder = Binder(peers, self._replacer)
         self._standing = StandingRecorder(directory)
         self._file_reports: dict[int, bytes] = {}
         self._moved_in_term = 0  # in which a change gave this member another peer address
@@ -92,9 +96,9 @@ class MembershipTracker:
     def changed(self) -> None:
         """The core has another configuration: the peers follow it."""
         node = self._node
-        self.cell = self.cell._replace(configuration=node.configuration)
+        self.cell = self.cell.reconfigured(node.configuration)
         self.note_standing()
-        self._peers.incarnations.bind(self.cell.bindings)
+        self._peers.incarnations.bind(self.cell.bindings, node.configuration.has_left)
         addresses = self.addresses
         # A member that is being repaired knows no others, and must not take any for removed.
         highest_id = max(node.configuration.highest_id, node.id, *addresses) if addresses else 0
@@ -115,10 +119,12 @@ class MembershipTracker:
     # ---- joining
 
     def admit(self, node: Node) -> None:
-        """Bind members to their data directories, and let one vote that is to, once it has caught up."""
+        """Bind members to their data directories, replace those that lost them, and promote those that caught up."""
         if not self._leads() or self._options.standalone:
             return
-        change = self._binder.due(node, self.cell) or promotion(self._roster(), self.cell.configuration, self.synced())
+        up_to_date = self.synced()
+        self._replacer.tick(self._roster(), up_to_date)
+        change = self._binder.due(node, self.cell) or promotion(self._roster(), self.cell.configuration, up_to_date)
         if change:
             try:
                 node.propose_change(change)
@@ -146,8 +152,8 @@ class MembershipTracker:
         )
 
     def take_applicant(self, _raft_id: int, applicant: bytes) -> None:
-        """Another member was asked for a raft id that is not bound yet."""
-        self._binder.take_applicant(self._node, applicant)
+        """Another member was asked for a raft id by a data directory that it is not bound to."""
+        self._binder.take_applicant(self._node, self.cell, applicant)
 
     # ---- the members' configuration files
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import CellAbandoned
+from znoded.zab_raft.errors import CellAbandoned, Excluded
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
@@ -51,14 +51,12 @@ class PeerEvents:
         bus: PeerBus,
         wake: Callable[[], None],
         transfer_leadership: Callable[[int | None], None],
-        on_added_again: Callable[[], None],
     ) -> None:
         self._receivers = receivers
         self._life = life
         self._bus = bus
         self._wake = wake
         self._transfer_leadership = transfer_leadership
-        self._on_added_again = on_added_again
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
         to = self._receivers()
@@ -122,7 +120,7 @@ class PeerEvents:
 
     def added_again(self) -> None:
         if not self._life.closed:
-            self._on_added_again()
+            self._life.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
 
     def abandoned(self, reason: str) -> None:
         """What this member acknowledges from now on would be known to no one."""

@@ -6,8 +6,9 @@
    never votes for less.
 3. The leader sends a snapshot, as to a member that joins. At the floor, this file and the old ones are removed.
 
-Without term and vote there is no safe repair: the member could vote twice in a term. It then has to be replaced.
-Without another voter there is none either. Who votes is in `DATA/standing`; the configuration file may lag.
+Without term and vote there is no safe repair: the member could vote twice in a term. It is then `Excluded`,
+and rejoins under a new raft id (see `rejoin`). Without another voter there is neither. Who votes is in `DATA/standing`;
+the configuration file may lag.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import json
 import os
 import shutil
 from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -25,12 +26,12 @@ from twisted.logger import Logger
 from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.core.messages import NO_FLOOR, HardState, LogEnd
 from znoded.zab_raft.errors import (
-    REPLACE_MEMBER,
     RESTORE_BACKUP,
     RESTORE_CLUSTER,
     CellAbandoned,
     CheckpointDamaged,
     DirectoryError,
+    Excluded,
     FileDamaged,
     LogDamaged,
     StateDiverged,
@@ -41,7 +42,7 @@ from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
-from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.directory import DataDirectory, read_meta
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
@@ -66,7 +67,7 @@ class Stage(StrEnum):
     DISCARDING = "discarding"
     #: The member takes part again, below its floor.
     REFILLING = "refilling"
-    #: The member lost an unknown part of its log, or its cluster was given up. It must never take part again.
+    #: The member lost an unknown part of its log, was replaced, or its cluster was given up. Its raft id is over.
     EXCLUDED = "excluded"
 
 
@@ -96,11 +97,15 @@ def read_repair(directory: DataDirectory) -> Repair | None:
 
 @contextmanager
 def advising(options: CellOptions) -> Iterator[None]:
-    """Add to the message of damage in a small file what the operator can do."""
+    """Damage in a small file excludes a member that others can replace. Otherwise say what the operator can do."""
     try:
         yield
     except FileDamaged as error:
-        raise FileDamaged(f"{error}; {_manual_remedy(options, None)}") from error
+        if _is_seed(options):
+            raise
+        if _has_other_voters(options, None):
+            raise Excluded(str(error)) from error
+        raise FileDamaged(f"{error}; {_manual_remedy(options)}") from error
 
 
 @contextmanager
@@ -114,23 +119,27 @@ def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd
         with watching_for_a_crash(directory.state_path):
             yield floor
     except (LogDamaged, CheckpointDamaged) as error:
-        cell = directory.meta.cell
-        remedy = _manual_remedy(options, cell)
-        if _has_other_voters(options, cell) and not directory.identity.blank and salvage(directory.log_path):
-            _note(directory, Stage.DAMAGED, str(error))
-            remedy = REPAIRED_AT_NEXT_START
-        raise type(error)(f"{error}; {remedy}") from error
+        if _is_seed(options):
+            raise type(error)(f"{error}; empty the data directory, or restore a backup into it again") from error
+        if not _has_other_voters(options, directory.meta.cell):
+            raise type(error)(f"{error}; {_manual_remedy(options)}") from error
+        if directory.identity.blank or not salvage(directory.log_path):
+            raise Excluded(str(error)) from error
+        _note(directory, Stage.DAMAGED, str(error))
+        raise type(error)(f"{error}; {REPAIRED_AT_NEXT_START}") from error
 
 
-def note_failure(directory: DataDirectory, error: BaseException) -> None:
-    """The running member fails: leave for its next start what that must know."""
+def note_failure(directory: DataDirectory, error: BaseException) -> bool:
+    """The running member fails: leave for its next start what that must know. False if that cannot be stored."""
     try:
-        if isinstance(error, LostTail | CellAbandoned):
+        if isinstance(error, LostTail | Excluded | CellAbandoned):
             _note(directory, Stage.EXCLUDED, str(error))
         elif isinstance(error, StateDiverged):
             _note(directory, Stage.DIVERGED, str(error))
     except (OSError, DirectoryError) as cause:
         _log.critical("Do not start this member again: its failure cannot be recorded ({cause})", cause=cause)
+        return False
+    return True
 
 
 def finish_repair(directory: DataDirectory) -> None:
@@ -150,15 +159,16 @@ def _go_on(directory: DataDirectory, options: CellOptions) -> LogEnd | None:
     if repair is None:
         return None
     if repair.stage is Stage.EXCLUDED:
-        raise DirectoryError(f"{directory.path} is excluded from its cluster: {repair.reason}")
+        raise Excluded(f"{directory.path} is excluded from its cluster: {repair.reason}")
     if repair.stage is Stage.DAMAGED and _is_whole(directory):
         if repair.promises == _NO_PROMISES:
             _remove_file(directory)
             return None
     elif repair.stage in (Stage.DAMAGED, Stage.DIVERGED):
-        promises = salvage(directory.log_path)
-        if promises is None or not _has_other_voters(options, directory.meta.cell):
-            raise LogDamaged(f"{repair.reason}; {_manual_remedy(options, directory.meta.cell)}")
+        if not _has_other_voters(options, directory.meta.cell):
+            raise LogDamaged(f"{repair.reason}; {_manual_remedy(options)}")
+        if (promises := salvage(directory.log_path)) is None:
+            raise Excluded(repair.reason)
         floor = max(promises.floor, repair.promises.floor)  # an earlier repair may be unfinished
         repair = _write(directory, Repair(Stage.DISCARDING, repair.reason, promises._replace(floor=floor)))
     if repair.stage is Stage.DISCARDING:
@@ -214,15 +224,22 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
 
 def _has_other_voters(options: CellOptions, cell: str | None) -> bool:
     """The file decides only for a member that has recorded no membership, as after an older version."""
-    if standing := read_standing(options.storage.data_dir, cell):
+    if options.standalone:
+        return False
+    if (standing := read_standing(options.storage.data_dir, cell)) and standing.cell:
         return bool(standing.other_voters)
     return bool(options.roster.voters - {options.roster.raft_id(options.storage.member)})
 
 
-def _manual_remedy(options: CellOptions, cell: str | None) -> str:
-    if options.standalone:
-        return RESTORE_BACKUP
-    return REPLACE_MEMBER if _has_other_voters(options, cell) else RESTORE_CLUSTER
+def _is_seed(options: CellOptions) -> bool:
+    """A cluster was to begin from this directory, so no other member need have its data."""
+    with suppress(DirectoryError):
+        return not options.standalone and read_meta(options.storage.data_dir).may_be_seed(standalone=False)
+    return False
+
+
+def _manual_remedy(options: CellOptions) -> str:
+    return RESTORE_BACKUP if options.standalone else RESTORE_CLUSTER
 
 
 def _note(directory: DataDirectory, stage: Stage, reason: str) -> None:

@@ -14,11 +14,11 @@ from twisted.python.threadpool import ThreadPool
 from znoded.net.call_soon import call_soon_of
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.errors import Reason, Refused
+from znoded.zab_raft.core.errors import LostTail, Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.errors import CheckpointFailed, Excluded, FilesChanged
 from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.peers import Peers
@@ -107,9 +107,7 @@ class Replica:
         self._disk = DiskMonitor(options.core.election_ticks)
         self._reads = ReadBarrier()
         self._stalls = StallDetector(options.core.election_ticks, self._reads.add)
-        self._peer_events = PeerEvents(
-            lambda: self._receivers, life, self.bus, self._wake, self.transfer_leadership, self._added_again
-        )
+        self._peer_events = PeerEvents(lambda: self._receivers, life, self.bus, self._wake, self.transfer_leadership)
         self._startup = Startup(options, files or Files(), make_peers, self._peer_events, random_below, self._outdated)
         # From `_run` on:
         self._node: Node | None = None
@@ -175,7 +173,14 @@ class Replica:
         proposals, wake, turn = self._proposals, self._wake, self._turn
         self._upgrade = Upgrade(peers, machine, leader, proposals)
         self._members = members = MembershipTracker(
-            node, recovered.cell, peers, directory, options, lambda: self.roster, lambda: self.leads
+            node,
+            recovered.cell,
+            peers,
+            directory,
+            options,
+            lambda: self.roster,
+            lambda: self.leads,
+            self._application.membership_command,
         )
         self._elections = elections = Elections(
             reactor, node, life, members, proposals, peers, leader, events, timings, self._random_below, wake, turn
@@ -316,6 +321,18 @@ class Replica:
         return self._is_open and not self.has_entered
 
     @property
+    def lacks_role(self) -> str:
+        """Why the cluster cannot count on this member yet, although it is meant to; empty if it can."""
+        node = self._node
+        if node is None:
+            return "this member waits until its cluster accepts it" if self._startup.knows_cluster else ""
+        if self._startup.floor is not None:
+            return "this member is being repaired and has not caught up yet"
+        if not self.configuration.members or node.id in self.configuration.learners & self.roster.voters:
+            return "this member joins the cluster and does not vote yet"
+        return ""
+
+    @property
     def has_leader(self) -> bool:
         return self._node is not None and self._node.leader != NOBODY
 
@@ -443,22 +460,27 @@ class Replica:
             yield self._checkpointer.begin()
             self._checkpointer.stop()
         self._reads.fail_all()
-        self._store.close()
-        self.directory.close()
+        self._startup.close()
+
+    def fail(self, error: BaseException) -> None:
+        """Nothing more is sent, stored or applied."""
+        self._life.fail(error)
 
     def _on_failed(self, error: BaseException) -> None:
         self.writable = False
         if self._node:
             self._elections.withdraw()
-        self._on_fatal(error)  # first: it sets a deadline, and the disk may hang
-        note_failure(self.directory, error)
+        restart = self._application.restart
+        if restart is None or not isinstance(error, LostTail | Excluded | FilesChanged):
+            self._on_fatal(error)  # first: it sets a deadline, and the disk may hang
+            note_failure(self.directory, error)
+        elif note_failure(self.directory, error):
+            restart(str(error))
+        else:
+            self._on_fatal(error)
 
     def _outdated(self, error: BaseException) -> None:
         self._call_soon(lambda: self._life.fail(error))  # not within the handshake that found it out
-
-    def _added_again(self) -> None:
-        if self._application.added_again:
-            self._application.added_again()
 
     # ---- turns and ticks
 

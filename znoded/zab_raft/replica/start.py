@@ -75,6 +75,7 @@ def recover(
 ) -> Recovered:
     """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
     look_for_renewal(directory)
+    recovery = read_log(directory, store)  # first: a member without its log rejoins, and needs an empty machine
     with store.reading() as read_table:
         if directory.meta.standalone:
             # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
@@ -84,7 +85,6 @@ def recover(
             membership.bootstrap(cell.founding_roster)
         if store.index:
             machine.load(read_table)
-    recovery = read_log(directory, store)
     recovery.cut_tail(log_tail_bytes)
     state = recovery.hard_state
     log = Log(directory.log_path, segment_bytes, directory.files)

@@ -7,18 +7,22 @@ from contextlib import ExitStack
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
+from twisted.logger import Logger
 
 from znoded.config.addresses import is_wildcard
 from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
 from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.standing import has_been_member
+from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, write_standing
 from znoded.zab_raft.peers.bootstrap import Found
-from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.gate import GIVEN_UP
+from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.replica.bootstrap import Seed, seed_origin
 from znoded.zab_raft.replica.machine import Application, StateMachine
 from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.rejoin import set_aside
 from znoded.zab_raft.replica.repair import advising, finish_repair, repairing
 from znoded.zab_raft.replica.start import Recovered, enter, recover
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -28,9 +32,13 @@ from znoded.zab_raft.storage.files import Files
 #: Make the connections of a member, given who it is, its data directory and whom to tell.
 MakePeers = Callable[[Identity, str, PeerHandler], Peers]
 
+_log = Logger()
+
 
 class Startup:
     """`open`, then `enter`. `directory`, `store` and `peers` are there as soon as `open` has got to them.
+
+    A member that is excluded begins as an empty one, and has no `store` until it has entered.
 
     `on_outdated(error)`: the cluster requires a feature level that this version does not support.
     """
@@ -57,35 +65,32 @@ class Startup:
         self.options = options
         #: While the member is being repaired.
         self.floor: LogEnd | None = None
+        #: This member is or was in a cluster, or has met one. It never bootstraps another.
+        self.knows_cluster = False
+        self._given_up = NO_CELL
+        self._opened = ExitStack()
         self._seed: Seed | None = None
         self._recovered: Recovered | None = None
 
     @inlineCallbacks
     def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
         """Read the directory, and listen for peers. Fails with `StorageError` or `OSError`, with all closed again."""
-        storage = self.options.storage
-        with advising(self.options), ExitStack() as on_error:
-            self.directory = DataDirectory(
-                storage.data_dir,
-                storage.member,
-                self._files,
-                standalone=self.options.standalone,
-                log_dir=storage.log_dir,
-            )
-            on_error.callback(self.directory.close)
-            with repairing(self.directory, self.options) as self.floor:
-                machine = application.machine
-                self.store = Checkpoint(
-                    self.directory.state_path, self._files, machine.loose_tables, machine.check_loose
-                )
-                on_error.callback(self.store.close)
-                self._seed = self._open_seed(machine)
-                self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler)
-                self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
-                self._recovered = None if self.directory.identity.blank else self._recover(application)
+        try:
+            try:
+                with advising(self.options):
+                    self._read_directory(application)
+            except Excluded as error:
+                self.close()
+                self._prepare_to_rejoin(error)
             if not self.options.standalone:
                 yield self.peers.start()
-            on_error.pop_all()
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Close the directory and the checkpoint, as far as they are open."""
+        self._opened.close()
 
     @inlineCallbacks
     def enter(self, application: Application) -> Generator[Deferred[Any], Any, Recovered]:
@@ -96,14 +101,17 @@ class Startup:
             return recovered
         if is_wildcard(self.options.own_address):
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
-        table = self.options.table._replace(was_member=has_been_member(self.directory.path))
-        decision = yield self.peers.enter_cell(seed.listed_in(table) if seed else table)
+        table = self.options.table._replace(was_member=self.knows_cluster, given_up=self._given_up)
+        decision = yield self.peers.enter_cell(seed.listed_in(table) if seed else table, self._met_cluster)
         if seed and isinstance(decision, Found):
             seed.bootstrap_cluster(self.options.roster, decision)
             self.peers.levels.require(self.directory.meta.level)
         else:
             if seed:
                 seed.set_aside()
+            elif self.directory.has_old_files:
+                set_aside(self.directory)
+                self._open_store(application.machine)
             enter(self.directory, self.store, decision, self.options.roster)
         del seed  # it holds a whole state in memory
         recovered = self._recover(application)
@@ -115,6 +123,54 @@ class Startup:
         if self.floor is not None and node.applied_index and not node.is_below_floor:
             self.floor = None
             in_thread(finish_repair, self.directory)
+
+    def _read_directory(self, application: Application) -> None:
+        self._open_directory(rejoins=False)
+        with repairing(self.directory, self.options) as self.floor:
+            self._open_store(application.machine)
+            self._seed = self._open_seed(application.machine)
+            self.knows_cluster = has_been_member(self.directory.path)
+            self._open_peers()
+            self._recovered = None if self.directory.identity.blank else self._recover(application)
+
+    def _prepare_to_rejoin(self, error: Excluded) -> None:
+        _log.error(
+            "{error}; this member rejoins its cluster as an empty one, and keeps its files until it is accepted",
+            event="excluded",
+            error=error,
+        )
+        if GIVEN_UP in str(error):
+            self._given_up = self.directory.identity.cell
+        self._open_directory(rejoins=True)
+        self.floor, self.knows_cluster = None, True
+        self._open_peers()
+
+    def _open_directory(self, rejoins: bool) -> None:
+        storage = self.options.storage
+        self.directory = DataDirectory(
+            storage.data_dir,
+            storage.member,
+            self._files,
+            standalone=self.options.standalone,
+            log_dir=storage.log_dir,
+            rejoins=rejoins,
+        )
+        self._opened.callback(self.directory.close)
+
+    def _open_store(self, machine: StateMachine) -> None:
+        self.store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables, machine.check_loose)
+        self._opened.callback(self.store.close)
+
+    def _open_peers(self) -> None:
+        self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler)
+        self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
+
+    def _met_cluster(self) -> None:
+        self.knows_cluster = True
+        try:
+            write_standing(self.directory, OUTSIDE)
+        except OSError as error:
+            _log.warn("cannot record that this member has met a cluster: {error}", error=error)
 
     def _open_seed(self, machine: StateMachine) -> Seed | None:
         """The seed in the directory, if it needs the other members; a standalone one becomes a cell at once."""

@@ -60,7 +60,7 @@ class CellState(NamedTuple):
     """The configuration at the checkpoint's index, and the members with which the cell was founded.
 
     A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
-    `bindings` is raft id -> incarnation, and only grows. It and `foundation` need feature level 4.
+    `bindings` is raft id -> incarnation, until the id is removed. It and `foundation` need feature level 4.
     """
 
     configuration: Configuration
@@ -82,6 +82,11 @@ class CellState(NamedTuple):
     def bound(self, bindings: Iterable[tuple[int, bytes]]) -> CellState:
         """The state with these bindings too. An id that has one keeps it."""
         return self._replace(bindings={**dict(bindings), **self.bindings})
+
+    def reconfigured(self, configuration: Configuration) -> CellState:
+        """The state with this configuration, and without the bindings of ids that it has removed."""
+        bindings = {raft_id: each for raft_id, each in self.bindings.items() if not configuration.has_left(raft_id)}
+        return self._replace(configuration=configuration, bindings=bindings)
 
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
         """Whether a member that was listed at the founding has a seed with more than the cell began with."""

@@ -156,12 +156,18 @@ class DataDirectory:
         *,
         standalone: bool = False,
         log_dir: str | None = None,
+        rejoins: bool = False,
     ) -> None:
         """Open the directory for this member, making it when there is none.
 
         Raises `DirectoryError` when it belongs to another member or process, or is damaged; also when it is that of a
         cluster member and `standalone` is asked for. A seed is opened as it is, see `seed_origin`.
+
+        If it `rejoins`, the member is an empty one whose `meta` is in memory only, and the files are neither read nor
+        changed until `begin_empty`.
         """
+        self.has_old_files = rejoins
+        self.log_dir = log_dir
         self.path = os.path.abspath(path)
         self.log_path = os.path.join(self.path, "log")
         self.state_path = os.path.join(self.path, "state")
@@ -175,9 +181,11 @@ class DataDirectory:
                 ) from error
         self._locks = [take_lock(self.path)]
         try:
-            self.meta = self._read_meta(member, standalone)
-            if log_root := separate_log(self.path, log_dir, self.meta.initialised, self.files, self._lock):
-                self.log_path = os.path.join(log_root, "log")
+            if rejoins:
+                self.meta = _empty_member(member)
+            else:
+                self.meta = self._read_meta(member, standalone)
+                self._find_log()
         except BaseException:
             self.close()
             raise
@@ -200,6 +208,12 @@ class DataDirectory:
         cell = bytes.fromhex(meta.cell) or NO_CELL
         raft_id = STANDALONE_RAFT_ID if meta.standalone else meta.raft_id
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
+
+    def begin_empty(self) -> None:
+        """The old files are gone: the directory is that of the empty member now. Raises DirectoryError or OSError."""
+        self.has_old_files = False
+        self.set_meta(self.meta)
+        self._find_log()
 
     def enter_cell(self, cell: bytes, raft_id: int) -> None:
         """Remember for good that the member is in this cell under this id."""
@@ -251,6 +265,10 @@ class DataDirectory:
         status = os.stat(path)
         return f"{status.st_ino}-{status.st_ctime_ns}"
 
+    def _find_log(self) -> None:
+        if log_root := separate_log(self.path, self.log_dir, self.meta.initialised, self.files, self._lock):
+            self.log_path = os.path.join(log_root, "log")
+
     def _lock(self, directory: str) -> None:
         self._locks.append(take_lock(directory))
 
@@ -282,8 +300,7 @@ class DataDirectory:
         self.files.sync_directory(os.path.dirname(self.path))
         if standalone:
             return self.set_meta(Meta(os.urandom(CELL_ID_BYTES).hex(), member, initialised=False))
-        incarnation = os.urandom(INCARNATION_BYTES).hex()
-        return self.set_meta(Meta("", member, initialised=False, incarnation=incarnation, format=CLUSTER_FORMAT))
+        return self.set_meta(_empty_member(member))
 
     def _check_kind(self, meta: Meta, standalone: bool) -> None:
         """A cluster member whose file lost its members must never become a second writable cell."""
@@ -295,9 +312,14 @@ class DataDirectory:
 
     def set_meta(self, meta: Meta) -> Meta:
         """Replace the file, atomically and durably."""
-        self.files.replace(self.meta_path, meta.encode())
+        if not self.has_old_files:
+            self.files.replace(self.meta_path, meta.encode())
         self.meta = meta
         return meta
+
+
+def _empty_member(member: int) -> Meta:
+    return Meta("", member, initialised=False, incarnation=os.urandom(INCARNATION_BYTES).hex(), format=CLUSTER_FORMAT)
 
 
 def take_lock(directory: str) -> int:

@@ -69,7 +69,8 @@ def separate_log(
             "(dataLogDir). Otherwise the log is lost"
         )
     if owner and owner.id != link.id:
-        raise DirectoryError(
+        is_predecessor = owner.path == own.path  # one of the two volumes was emptied or replaced
+        raise (FileDamaged if is_predecessor else DirectoryError)(
             f"{root} holds the log of another data directory (last used as {owner.path}). Each member needs its own "
             f"log.dir (dataLogDir); if that data directory was emptied on purpose, remove {root} too"
         )
@@ -86,6 +87,24 @@ def separate_log(
             files.sync_directory(parent)
         _write(owner_path, own, files)
     return root
+
+
+def own_log_root(data_path: str, log_dir: str | None) -> str | None:
+    """`LOG_DIR/znoded` of a data directory that may be damaged. None if it has none, or another directory's."""
+    location = _read_if_whole(os.path.join(data_path, LOCATION_FILE))
+    log_dir = log_dir or (location and location.path)
+    if not log_dir:
+        return None
+    root = os.path.join(log_dir, "znoded")
+    owner = _read_if_whole(os.path.join(root, "owner"))
+    return root if owner is None or owner.path == os.path.realpath(data_path) else None
+
+
+def _read_if_whole(path: str) -> _Link | None:
+    try:
+        return _read(path)
+    except FileDamaged:
+        return None
 
 
 def _read(path: str) -> _Link | None:

@@ -1,0 +1,69 @@
+"""`DATA/.catching-up` exists while a member that has started cannot be counted on, though its cluster is there.
+
+It is for a health check that is a scheduler's only probe, as in a container image. That must hold a rolling update
+back until the member votes. But it must pass without a quorum, and must not fail later: the scheduler would restart
+the member.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from twisted.internet.task import LoopingCall
+
+from znoded.net.reactor_types import Reactor
+from znoded.volume import CATCHING_UP_FILE
+from znoded.zab_raft.replica.replica import Replica
+
+CHECK_S = 0.2
+#: So long a member looks for its cluster before it takes it to be absent.
+SEARCH_S = 3.0
+
+
+class StartMarker:
+    """Done once the member has its role, and a read was confirmed."""
+
+    def __init__(self, data_dir: str, replica: Replica, reactor: Reactor) -> None:
+        self._path = os.path.join(data_dir, CATCHING_UP_FILE)
+        self._replica = replica
+        self._reactor = reactor
+        self._search_end_s = 0.0
+        self._is_marked: bool | None = None
+        self._is_confirming = False
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._mark(True)
+        self._timer.start(CHECK_S, now=False)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+        if self._is_marked:
+            self._mark(False)
+
+    def _check(self) -> None:
+        replica, now_s = self._replica, self._reactor.seconds()
+        if not (replica.has_entered or replica.waits_for_peers):
+            return
+        self._search_end_s = self._search_end_s or now_s + SEARCH_S
+        self._mark(now_s < self._search_end_s or replica.has_leader or bool(replica.lacks_role))
+        if replica.has_leader and not replica.lacks_role and not self._is_confirming:
+            self._is_confirming = True
+            replica.confirm_reads(self._answered)
+
+    def _answered(self, is_confirmed: bool) -> None:
+        self._is_confirming = False
+        if is_confirmed and not self._replica.lacks_role:
+            self.stop()
+
+    def _mark(self, is_marked: bool) -> None:
+        if is_marked != self._is_marked:
+            with suppress(OSError):  # tried again at the next check
+                if is_marked:
+                    open(self._path, "wb").close()
+                elif os.path.exists(self._path):
+                    os.remove(self._path)
+                self._is_marked = is_marked
