@@ -105,6 +105,11 @@ class Admission(Peers):
         if hello.purpose is Purpose.ENTER:
             super().accepted(connection, hello)
 
+    def is_in_contact(self, raft_id: int) -> bool:
+        end = self._network.ends[self.identity.number]
+        dialled_by = {link.owner.identity.raft_id for link in self._network.links() if link.other is end}
+        return end.connected(raft_id) or raft_id in dialled_by
+
     def _add_link(self, *_: object) -> None:
         """`WorldPeers` has the links."""
 

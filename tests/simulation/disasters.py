@@ -23,7 +23,6 @@ from tests.simulation.world import EPOCH_S, Process
 from znoded.cli import recover, restore
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.membership.standing import read_standing
 
 if TYPE_CHECKING:
     from tests.simulation.operator import Operator, Procedure, Roles
@@ -35,16 +34,6 @@ class Backup(NamedTuple):
     zxid: int
     #: The cluster and its secret, which it lacks before its first term.
     history: tuple[Cluster | None, bytes]
-
-
-def _may_block(machine: Machine) -> bool:
-    """A repair may need a recovery if the damage came during a change of the voters, or right after one to two."""
-    if not machine.is_under_repair or machine.cluster is None:
-        return False
-    configurations = machine.cluster.configurations_since(machine.last_voter.applied_index)
-    is_changing = any(each.joint or each.voters != configurations[0].voters for each in configurations)
-    standing = read_standing(str(machine.path), None)
-    return is_changing or (standing is not None and len(standing.other_voters) == 1 and not standing.pair_term)
 
 
 class Disasters:
@@ -293,7 +282,7 @@ class Disasters:
         whole = {each.last_voter.id for each in members if not each.is_broken and not each.is_under_repair}
         if len(whole) < len(members) and not any(cluster.voters[each].applied_index for each in whole):
             return True  # the member that bootstrapped it was damaged before any other had the data
-        is_blocked = self._repair_keeps_voter_out(members) or any(map(_may_block, members))
+        is_blocked = self._repair_keeps_voter_out(members)
         if not cluster.has_lost_disk and not is_blocked and not any(each.is_broken for each in members):
             return False
         (latest,) = cluster.configurations_since(1 << 62)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.api_holders import ApiHolders
 from tests.simulation.blocked_streams import BlockedStreams
 from tests.simulation.connected import ConnectedWitness, IdleHolder
+from tests.simulation.lost_data import LostData
 from tests.simulation.moves import Moves
 from tests.simulation.rules import Rules
 from tests.simulation.settings import Settings
@@ -28,6 +29,7 @@ class Features:
         self.idle_holders: list[IdleHolder] = []
         self.connected = ConnectedWitness(simulation)
         self.blocked_streams = BlockedStreams(simulation)
+        self.lost_data = LostData(simulation)
         self.api = ApiHolders(simulation)
         self.settings = Settings(simulation, simulation.settings_may_differ)
         self.rules = Rules(simulation)
@@ -44,7 +46,7 @@ class Features:
     def start(self) -> None:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
-        for part in (*self.idle_holders, self.blocked_streams, self.api, self.settings, self.moves):
+        for part in (*self.idle_holders, self.blocked_streams, self.api, self.settings, self.moves, self.lost_data):
             part.start()
 
     def history_lost(self) -> None:
@@ -59,5 +61,6 @@ class Features:
 
     def finish(self) -> None:
         """In a calm cluster, end what is under way."""
+        self.lost_data.check()
         self.moves.finish()
         self.blocked_streams.finish()

@@ -37,11 +37,9 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
 from znoded.zab_raft.replica import replica as replica_module
 from znoded.zab_raft.replica.ready_loop import ReadyLoop
-from znoded.zab_raft.replica.rejoin import give_up_identity
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.replica.start import Recovered
-from znoded.zab_raft.storage.directory import read_meta
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 
 if TYPE_CHECKING:
@@ -86,8 +84,6 @@ class Machine:
         self.path = simulation.directory / f"member-{number}"
         self.disk = Disk()
         self.rate = 1.0
-        #: Of the directories that were wiped here.
-        self.wiped_incarnations: set[str] = set()
         self.wall_offset_s = simulation.clocks.first_offset_s()
         #: The feature level that its version supports.
         self.level: int = CURRENT
@@ -121,7 +117,7 @@ class Machine:
         self.leader_since_s = 0.0
         self._paused_s = 0.0
         self._led = False
-        self.is_stopping = self._has_stopped = False
+        self.is_stopping = False
         self._seen: object = None
 
     @property
@@ -162,6 +158,12 @@ class Machine:
         return (self.path / "repair").exists()
 
     @property
+    def has_its_data(self) -> bool:
+        """Its directory is that of a raft id of the newest cluster, with all that it has stored."""
+        is_current = self.cluster is not None and not self.is_former_member
+        return is_current and not self.is_broken and not self.is_under_repair
+
+    @property
     def is_applying_files(self) -> bool:
         return self._files._is_changing or self._files._reactor.seconds() < self._files._retry_s
 
@@ -180,7 +182,7 @@ class Machine:
         self.level = self.simulation.versions.level_at_start(self)
         process = Process(self.world, str(self.number), self.rate, self.wall_offset_s, self._look)
         self.process, self.voter, self.log_thread, self._seen, self._led = process, None, None, None, False
-        self.disk.fails = self.is_stopping = self._has_stopped = False
+        self.disk.fails = self.is_stopping = False
         self.resumed_s = self.world.now_s
         self.leader, self.leader_since_s = (0, 0), self.world.now_s
         process.run(partial(self._run, process))
@@ -194,7 +196,7 @@ class Machine:
         """As `member_features` does."""
         config = self.simulation.config_of(self.number)
         reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
-        self.member = assemble_member(config, reactor, self.make_replica, partial(self.stop, then=self._rejoin))
+        self.member = assemble_member(config, reactor, self.make_replica, self._rejoin)
         offline = partial(ObservedOfflineTree, self.simulation.clusters, self)
         self.application().machine.offline = offline  # type: ignore[method-assign]
         if self.level < CURRENT:
@@ -212,12 +214,10 @@ class Machine:
             started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
 
-    def _rejoin(self) -> None:
+    def _rejoin(self, why: str) -> None:
         self.simulation.reached["rejoin"] += 1
-        require(self.is_former_member, "O1", f"member {self.number} gives up a raft id that was not removed")
-        give_up_identity(str(self.path))
-        self.cluster = None
-        self.start()
+        require(self.is_former_member, "O1", f"member {self.number} gives up a raft id that was not removed: {why}")
+        self.stop(then=self.start)
 
     def make_replica(
         self, config: Config, reactor: Any, application: Any, on_fatal: Callable[[BaseException], None]
@@ -254,14 +254,13 @@ class Machine:
         return self.log_thread
 
     def _start_failed(self, process: Process, failure: Failure) -> None:
-        self._has_stopped |= self.process is process  # it closed what it had opened
         message = failure.getErrorMessage()
         if self is self.simulation.disk_faults.victim and message.endswith(REPAIRED_AT_NEXT_START):
             self.simulation.reached["repair"] += 1
         elif self is self.simulation.disk_faults.victim and failure.check(StorageError) and self._may_be_alone():
             self.simulation.reached["damage at the only voter"] += 1
             self.is_broken = True
-        elif not self.knows_it_is_given_up and not self.disk.fails and process.is_alive:
+        elif not self.disk.fails and process.is_alive:
             self.world.fault = self.world.fault or f"member {self.number} does not start: {message}"
         self.world.at(0, f"{self.number} exits", partial(self._exit, process))
 
@@ -306,10 +305,7 @@ class Machine:
         if self.log_thread is not None:
             self.log_thread.crash(torn_share)
         replica = self.replica
-        if hasattr(replica, "_store") and not self._has_stopped:
-            replica._store.close()
-        if hasattr(replica, "directory") and not self._has_stopped:
-            replica.directory.close()
+        replica._startup.close()
         self.member.poller._epoll.close()
         if self.voter is not None:
             self.voter.node = None
@@ -330,7 +326,6 @@ class Machine:
 
     def _stopped(self, _result: object, process: Process, then: Callable[[], None]) -> None:
         if process.is_alive:
-            self._has_stopped = True
             self.world.at(0, f"{self.number} exits", partial(self._exit, process, then))
 
     def restart(self) -> Iterator[float]:
@@ -343,14 +338,16 @@ class Machine:
 
     def wipe(self) -> None:
         """All that was on its disk is gone."""
+        self.world.note(f"{self.number} is wiped")
+        self.lose_data()
+        shutil.rmtree(self.path, ignore_errors=True)
+
+    def lose_data(self) -> None:
+        """Its directory is about to become useless."""
         if self.number in self.simulation.operator.members() and self.path.exists():
             self.has_lost_disk = True
             assert self.simulation.clusters.current is not None
             self.simulation.clusters.current.has_lost_disk = True
-        if (self.path / "meta").exists() and (incarnation := read_meta(str(self.path)).incarnation):
-            self.wiped_incarnations.add(incarnation)
-        self.world.note(f"{self.number} is wiped")
-        shutil.rmtree(self.path, ignore_errors=True)
         self.cluster = None
         self.has_rehearsed = self.is_broken = self.knows_it_is_given_up = False
         if self.simulation.disk_faults.victim is self:
@@ -423,7 +420,8 @@ class Machine:
         self.cluster = cluster = self.simulation.clusters.of(self)
         self.history = cluster.history
         self.voter = self.last_voter = voter = cluster.voters[node.id]
-        self.has_lost_disk = self.has_rehearsed = False
+        self.simulation.reached["back after a lost disk"] += self.has_lost_disk
+        self.has_lost_disk = self.has_rehearsed = self.knows_it_is_given_up = False
         self.simulation.reached["standalone"] += self.replica.standalone
         self.simulation.reached["given-up member is back"] += cluster.is_given_up
         if node.raft.floor != NO_FLOOR and (configurations := cluster.configurations_since(voter.applied_index)):

@@ -1,6 +1,7 @@
 """The operator of a simulated cluster: resizes it, backs it up, loses disks, and follows the manual to get over that.
 
-All of it happens amid the other trouble. When that has ended, `tidy` does what the manual says is left to do.
+All of it happens amid the other trouble. When that has ended, members have to heal themselves: `tidy` steps in only
+where the manual says that a person is needed.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from znoded.tree.reconfig import BY_FILES
 from znoded.tree.tree import Tree
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
+from znoded.zab_raft.peers.identity import is_successor
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -251,7 +253,7 @@ class Operator:
     # ---- when the trouble has ended
 
     def tidy(self) -> None:
-        """All members run and are in the cluster, and machines that are no members do not run."""
+        """Members that exit are started again, as by a supervisor. Removed ones are switched off, for good."""
         simulation, now_s = self._simulation, self._world.now_s
         leader = simulation.leader()
         if self.is_busy or not self._led_s:
@@ -261,11 +263,9 @@ class Operator:
             self._tidy_members(leader)
         elif now_s - self._led_s > LEADER_PATIENCE_S:
             self._led_s = now_s
-            if self._removed:  # by a leader that was out of date
-                self._removed.clear()
-            else:
-                self.follow(self.disasters.get_over_lost_quorum)
+            self.follow(self.disasters.get_over_lost_quorum)
         if not self.is_busy:
+            self._removed -= self.members().keys()
             for machine in simulation.machines.values():
                 if machine.number not in self._removed:
                     machine.start()
@@ -274,14 +274,14 @@ class Operator:
         roster = leader.replica.roster
         numbers = set(roster.by_number) or {leader.number}
         for machine in self._simulation.machines.values():
-            if machine.number not in numbers:
+            if machine.number not in numbers | self.members().keys():
                 machine.end()
                 self._removed.add(machine.number)
                 continue
-            self._removed.discard(machine.number)
             is_in = machine is leader or (machine.is_in_cluster and machine.last_voter.id in roster.members)
-            if self._is_overdue(machine.number, is_in):
-                self._bring_back(machine, leader)
+            if self._is_overdue(machine.number, is_in) and self._cannot_know_better(machine):
+                self._simulation.reached["emptied by the operator"] += 1
+                self.empty(machine, self.members())
         for host in self._simulation.proxies.hosts.values():
             if self._is_overdue(host.number, self._simulation.proxies.can_follow(host, numbers)):
                 host.upstreams = sorted(numbers)
@@ -294,18 +294,17 @@ class Operator:
             self._missing_s.pop(number, None)
         return is_overdue
 
-    def _bring_back(self, machine: Machine, leader: Machine) -> None:
-        """It has not joined by itself. Only a directory that is of no use any more is emptied."""
-        members = self.members()
-        if machine.is_former_member or machine.has_rehearsed or machine.is_broken:
-            self.empty(machine, members)
-        elif machine.cluster is None and self.files[machine.number] != members:
-            self.edit(machine.number, members)
-            machine.end()
-        # A request to join may arrive after its directory was wiped, and after the member was added.
-        is_bound_to_wiped = any(each.incarnation in machine.wiped_incarnations for each in leader.replica.members())
-        if machine.has_lost_disk or is_bound_to_wiped:
-            self.command("replacement", replace=[machine.number])
+    def _cannot_know_better(self, machine: Machine) -> bool:
+        """The only members that need an operator; docs/guarantees.md names each case."""
+        cluster, current = machine.cluster, self._simulation.clusters.current
+        assert current is not None
+        if cluster is None:  # a backup at a member that missed the bootstrap may be newer than the cluster's data
+            return machine.has_rehearsed and not any(
+                each.number == machine.number and each.incarnation
+                for each in self._simulation.leader().replica.members()
+            )
+        is_foreign = cluster is not current and not is_successor(bytes.fromhex(current.id), bytes.fromhex(cluster.id))
+        return is_foreign or machine.is_broken
 
     @property
     def is_done(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,9 +21,9 @@ class Probes:
         #: What a member lacks that was asked; None: it has yet to say.
         self._told: dict[int, str | None] = {}
 
-    def all_ready(self) -> bool:
-        """Each member that runs has said so."""
-        running = [machine for machine in self._simulation.servers if machine.runs]
+    def all_ready(self, servers: Iterable[Server]) -> bool:
+        """Each of these that runs has said so."""
+        running = [machine for machine in servers if machine.runs]
         for machine in running:
             if machine.number not in self._told:
                 self._told[machine.number] = None

@@ -260,11 +260,11 @@ def _majority_of_disks_is_lost(run: Scenario) -> None:
 
 #: With what each has to reach.
 _SCRIPTS: list[tuple[Script, set[str]]] = [
-    (Script(_wiped_member_meets_a_stranger, cuts=((2, 3), (3, 2))), {"replacement"}),
+    (Script(_wiped_member_meets_a_stranger, cuts=((2, 3), (3, 2))), {"back after a lost disk"}),
     (Script(_given_up_members_restart), {"recovery", "given-up member is back", "given-up member is told"}),
     (Script(_damage_after_growing, voters=1), {"resize by command", "repair"}),
     (Script(_damage_after_shrinking), {"damage at the only voter", "restore"}),
-    (Script(_wiped_founder_lists_only_itself, voters=1), {"replacement"}),
+    (Script(_wiped_founder_lists_only_itself, voters=1), {"back after a lost disk"}),
     (Script(_damage_at_one_of_two_voters, voters=2), {"repair"}),
     (Script(_growth_beside_a_rehearsal, voters=0), {"standalone", "rehearsal", "growth"}),
     (Script(_newest_backup_at_a_late_observer, voters=1), {"restore"}),

@@ -28,6 +28,7 @@ from tests.simulation.line import Line
 from tests.simulation.linearizability import Register, is_linearizable, operations
 from tests.simulation.machine import Machine, quick_directory
 from tests.simulation.network import Network, WorldPeers
+from tests.simulation.one_quorum import OneQuorum
 from tests.simulation.operator import Operator, has_operations
 from tests.simulation.proxies import Proxies, Server, has_proxies
 from tests.simulation.proxy_host import ProxyHost
@@ -145,6 +146,8 @@ class Simulation:
         self.operator.start()
         self.let_pass(self.trouble.lasts_s)
         self._end_trouble()
+        if OneQuorum(self).check():
+            self._end_trouble()
         self._await("leader", self._has_leader)
         self._await("new feature level", lambda: self._has_leader() and self.versions.have_risen())
         self.features.finish()
@@ -569,7 +572,10 @@ class Simulation:
 
     def _are_ready(self, probes: Probes) -> bool:
         self._tidy()
-        return probes.all_ready()
+        leader = self.leader()
+        if leader is None or not probes.all_ready(self.servers):
+            return False
+        return leader.replica.standalone or leader.replica.configuration.voters == leader.replica.roster.voters
 
     def _tidy(self) -> None:
         self.operator.tidy()

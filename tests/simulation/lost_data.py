@@ -1,0 +1,117 @@
+"""Members lose their data one at a time, as under a scheduler that waits until all have their role. No operator helps.
+
+H1  an excluded member's files stay as they are until its cluster has taken it back, and are kept afterwards
+"""
+
+from __future__ import annotations
+
+import random
+import shutil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.zab_raft.core.history import require
+from tests.zab_raft.damage import flip_byte
+from znoded.feature_level import Level
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+
+#: The share of runs with such faults, among those in which nothing else destroys data or resizes the cluster.
+ODDS = 0.7
+PAUSE_S = 0.6
+
+
+class LostData:
+    """Draws from a chance of its own."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} lost data")
+        #: The checkpoint file, by its inode, of each machine that has to rejoin with its files in place.
+        self._kept: dict[Machine, int] = {}
+        self._unmounted: tuple[Machine, Path] | None = None
+
+    def start(self) -> None:
+        simulation = self._simulation
+        trouble = simulation.trouble
+        is_alone = simulation.may_have_operations and not (
+            simulation.operator.is_wanted or trouble.change or trouble.flip
+        )
+        if is_alone and trouble.members >= 3 and self._chance.random() < ODDS:
+            self._strike_later()
+
+    def _strike_later(self) -> None:
+        self._simulation.world.at(self._chance.expovariate(1 / PAUSE_S), "loses data", self._strike)
+
+    def _strike(self) -> None:
+        simulation = self._simulation
+        if simulation.is_calm:
+            return
+        self._strike_later()
+        self.check()
+        others = list(simulation.machines.values())
+        machine = self._unmounted[0] if self._unmounted else self._chance.choice(others)
+        others.remove(machine)
+        if all(map(_has_role, others)):
+            faults = (self.wipe, self.wipe, self.unmount, self.lose_log, self.damage_meta)
+            (self.mount if self._unmounted else self._chance.choice(faults))(machine)
+
+    def wipe(self, machine: Machine) -> None:
+        self._end(machine, "wipe without an operator")
+        machine.wipe()
+        machine.start()
+
+    def unmount(self, machine: Machine) -> None:
+        """It starts on the empty mount point."""
+        if machine.has_its_data:
+            self._end(machine, "volume unmounted")
+            machine.lose_data()
+            self._unmounted = machine, machine.path.rename(machine.path.with_name("unmounted"))
+            machine.start()
+
+    def mount(self, machine: Machine) -> None:
+        """The volume hides what the member has stored meanwhile. Its old raft id may still be in the cluster."""
+        assert self._unmounted is not None
+        self._end(machine, "volume returns")
+        machine.wipe()
+        self._unmounted[1].rename(machine.path)
+        self._unmounted = None
+        machine.start()
+
+    def lose_log(self, machine: Machine) -> None:
+        if machine.has_its_data:
+            self._end(machine, "log lost")
+            shutil.rmtree(machine.path / "log")
+            self._start_excluded(machine)
+
+    def damage_meta(self, machine: Machine) -> None:
+        if machine.has_its_data:
+            self._end(machine, "meta damaged")
+            flip_byte(machine.path / "meta", 40)
+            self._start_excluded(machine)
+
+    def check(self) -> None:
+        for machine, inode in list(self._kept.items()):
+            places = ["state"] if machine.cluster is None else ["replaced/first/state", "replaced/latest/state"]
+            files = [machine.path / place / "data.mdb" for place in places]
+            is_kept = any(each.exists() and each.stat().st_ino == inode for each in files)
+            require(is_kept, "H1", f"the old checkpoint of member {machine.number} is not in {places}")
+
+    def _end(self, machine: Machine, what: str) -> None:
+        self._simulation.world.note(f"{machine.number}: {what}")
+        self._simulation.reached[what] += 1
+        self._kept.pop(machine, None)
+        machine.end(is_heard=self._chance.random() < 0.7)
+
+    def _start_excluded(self, machine: Machine) -> None:
+        machine.lose_data()
+        self._kept[machine] = (machine.path / "state" / "data.mdb").stat().st_ino
+        machine.start()
+
+
+def _has_role(machine: Machine) -> bool:
+    """Below level 4 a wiped member is refused only by those that have met it."""
+    is_in = machine.is_in_cluster and machine.has_its_data and machine.tree.level >= Level.SAFETY
+    return is_in and not machine.replica.lacks_role

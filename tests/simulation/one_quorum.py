@@ -1,0 +1,113 @@
+"""Progress while only one quorum is healthy: all other members stay broken, and no operator helps.
+
+L3  every member of that quorum is ready, and gets a write committed
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from twisted.python.failure import Failure
+
+from tests.simulation.blocked_streams import MAX_FRAME_BYTES
+from tests.simulation.readiness import Probes
+from znoded.jute.ops import Op
+from znoded.server.local_session import LocalSession
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+    from tests.simulation.world import Process
+
+#: The share of runs with this check.
+ODDS = 0.6
+WRITE_TIMEOUT_MS = 2_000
+
+
+class OneQuorum:
+    """Draws from a chance of its own."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} one quorum")
+        self._healthy: list[Machine] = []
+        self._writing: dict[Machine, Process | None] = {}
+        self._written: set[Machine] = set()
+
+    def check(self) -> bool:
+        """At the end of the trouble. True if it has left faults to be mended."""
+        simulation = self._simulation
+        if self._chance.random() >= ODDS or simulation.operator.is_busy or not self._choose():
+            return False
+        others = [each for each in simulation.machines.values() if each not in self._healthy]
+        simulation.world.note(f"only {[each.number for each in self._healthy]} are healthy")
+        for machine in others:
+            self._break(machine)
+        probes = Probes(simulation)
+        simulation._await("progress of one quorum", lambda: not self._is_quorum() or self._has_progressed(probes))
+        simulation.reached["progress beside broken members"] += bool(others) and self._is_quorum()
+        return True
+
+    def _choose(self) -> bool:
+        """A bit that has flipped may be found only later, so its member is not counted on."""
+        machines = self._simulation.machines.values()
+        whole = [each for each in machines if each.has_its_data and each is not self._simulation.disk_faults.victim]
+        for machine in self._chance.sample(whole, len(whole)):
+            self._healthy.append(machine)
+            if self._is_quorum():
+                return True
+        return False
+
+    def _is_quorum(self) -> bool:
+        """Of each configuration from the newest that one of them has applied. A change under way may end that."""
+        cluster = self._simulation.clusters.current
+        applied_index = max(each.last_voter.applied_index for each in self._healthy)
+        if cluster is None or not applied_index:
+            return False
+        ids = {each.last_voter.id for each in self._healthy}
+        halves = [half for each in cluster.configurations_since(applied_index) for half in (each.voters, each.outgoing)]
+        return all(2 * len(half & ids) > len(half) for half in halves if half)
+
+    def _break(self, machine: Machine) -> None:
+        simulation, number = self._simulation, machine.number
+        network, disks = simulation.network, simulation.disk_faults
+        outbound = [(number, other) for other in simulation.machines if other != number]
+        inbound = [(other, number) for _, other in outbound]
+        faults: dict[str, Callable[[], object]] = {
+            "is off": partial(machine.end, is_heard=False),
+            "is paused": lambda: machine.runs and machine.pause(),
+            "has a hung disk": partial(disks.hang, machine),
+            "has a full disk": partial(disks.fill, machine),
+            "is cut off": partial(network.cut, *outbound, *inbound),
+            "is not heard": partial(network.block, outbound, 0),
+            "hears nobody": partial(network.block, inbound, 0),
+            "loses large frames": partial(network.block, outbound, MAX_FRAME_BYTES[0]),
+        }
+        name = self._chance.choice(list(faults))
+        simulation.world.note(f"{number} {name} from now on")
+        faults[name]()
+
+    def _has_progressed(self, probes: Probes) -> bool:
+        for machine in self._healthy:
+            machine.start()  # as its supervisor would
+            if machine.serves and machine not in self._written and self._writing.get(machine) is not machine.process:
+                self._writing[machine] = machine.process
+                machine.run(partial(self._write, machine))
+        return len(self._written) == len(self._healthy) and probes.all_ready(self._healthy)
+
+    def _write(self, machine: Machine) -> None:
+        """A session is opened and closed."""
+        member = machine.member
+        session = LocalSession(member.state, member.availability, member.connections, member.reactor, WRITE_TIMEOUT_MS)
+
+        def ended(result: object) -> None:
+            member.reactor.callLater(0, session.stop)
+            del self._writing[machine]
+            if not isinstance(result, Failure):
+                self._written.add(machine)
+
+        session.start()
+        session.write(b"", b"", Op.CLOSE_SESSION).addBoth(ended)
