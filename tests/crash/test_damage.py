@@ -11,6 +11,7 @@ from tests.zab_raft.damage import flip_text
 from tests.zab_raft.members import JournalMember, commands_in, commands_in_log
 from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged
 from znoded.zab_raft.storage.segment import SegmentReader
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 COMMANDS = [b"%02d" % number * (number % 7 + 1) for number in range(14)]
 
@@ -82,8 +83,9 @@ def test_refused_member_changes_nothing_and_frees_the_directory(data_dir: Path) 
     assert {each: each.read_bytes() for each in segments(data_dir)} == before
 
 
-def test_damaged_last_record_is_taken_for_a_torn_one(data_dir: Path) -> None:
+def test_damaged_last_record_that_is_not_noted_is_taken_for_a_torn_one(data_dir: Path) -> None:
     # It cannot be told from a write that a power cut interrupted, which was never acknowledged.
+    (data_dir / "log" / NOTE_FILE).unlink(missing_ok=True)
     path = segments(data_dir)[-1]
     last = list(SegmentReader(str(path)).records())[-1]
     content = bytearray(path.read_bytes())

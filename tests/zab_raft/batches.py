@@ -9,4 +9,5 @@ from znoded.zab_raft.storage.segment import encode_entries
 
 def batch_of(first_index: int, state: HardState, commands: list[bytes]) -> Batch:
     entries = entries_of(first_index, state.term, EntryKind.COMMAND, commands)
-    return Batch(first_index, first_index + len(commands) - 1, state, encode_entries(first_index, state, entries))
+    payload = encode_entries(first_index, state, entries)
+    return Batch(first_index, first_index + len(commands) - 1, state, payload, last_term=state.term if commands else 0)

@@ -17,6 +17,13 @@ def flip_byte(path: Path, offset: int) -> None:
         file.write(bytes([byte ^ 1 << offset % 8]))
 
 
+def zero_bytes(path: Path, offset: int, size_bytes: int) -> None:
+    """As a lost sector reads. The file keeps its size."""
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(bytes(min(size_bytes, path.stat().st_size - offset)))
+
+
 def flip_text(path: Path, text: bytes) -> None:
     """Flip one bit in every copy of the text, also under a running member."""
     content, offset = path.read_bytes(), -1

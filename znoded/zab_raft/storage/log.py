@@ -7,11 +7,11 @@ import os
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from znoded.metrics.histogram import Histogram
-from znoded.zab_raft.core.messages import Entry, HardState
+from znoded.zab_raft.core.messages import Entry, HardState, LogEnd
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.errors import DiskFull, LogDamaged
 from znoded.zab_raft.storage.files import Files
@@ -25,6 +25,7 @@ from znoded.zab_raft.storage.segment import (
     segment_name,
     sequence_of,
 )
+from znoded.zab_raft.storage.sync_note import EARLIER_SALTS, NoteFile, SyncNote
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 #: How much of the next segment is filled with zeros in one step, between two batches.
@@ -35,12 +36,16 @@ ROOM_PARTS = (2, 4, 8, 16)
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Entries that become durable together, with their hard state. `last_index` is where the log ends with them."""
+    """Entries that become durable together, with their hard state.
+
+    `last_index` and `last_term` are where the log ends with them; a term of 0 is not known.
+    """
 
     first_index: int
     last_index: int
     hard_state: HardState
     payload: bytes
+    last_term: int = field(default=0, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +68,9 @@ class Readies(Batch):
                     entries.pop()
                 entries += ready.entries
         state = readies[-1].hard_state
-        log_end, _term = readies[-1].log_end
+        log_end, term = readies[-1].log_end
         first_index = entries[0].index if entries else log_end + 1
-        return cls(first_index, log_end, state, encode_entries(first_index, state, entries), readies)
+        return cls(first_index, log_end, state, encode_entries(first_index, state, entries), readies, last_term=term)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +81,8 @@ class Restart(Batch):
 
     @classmethod
     def behind(cls, ready: Ready) -> Restart:
-        index, _term = ready.log_end
-        return cls(index + 1, index, ready.hard_state, b"", ready)
+        index, term = ready.log_end
+        return cls(index + 1, index, ready.hard_state, b"", ready, last_term=term)
 
 
 class Sealed(NamedTuple):
@@ -100,6 +105,9 @@ class Log:
     def __init__(self, path: str, segment_bytes: int, files: Files) -> None:
         #: How long its synced writes took.
         self.syncs = Histogram()
+        #: How far it is durable, from `begin` on. Any thread may read this, and write it to `note_file`.
+        self.durable: SyncNote
+        self.note_file = NoteFile(path, files)
         self._path = path
         self._segment_bytes = segment_bytes
         self._files = files
@@ -114,8 +122,7 @@ class Log:
         self._header: Header
         self._offset = 0
         self._size_bytes = 0
-        self._last_index = 0
-        self._hard_state = HardState(0, 0, 0)
+        self._salts: tuple[int, ...] = ()  # of the newest segments
         self._sealed: list[Sealed] = []
 
     @property
@@ -137,6 +144,7 @@ class Log:
         last_index: int,
         tail: Sequence[bytes],
         segments: Sequence[Sealed] = (),
+        last_term: int = 0,
     ) -> None:
         """Start a new segment that replaces all others: it holds the hard state and, again, the payloads of the tail.
 
@@ -144,8 +152,6 @@ class Log:
         read from a page cache that never reached the disk: from here on nobody reads them, and they are removed.
         Raises `DiskFull` when there is no room, not even to go on with `segments`, those that were read.
         """
-        self._last_index = last_index
-        self._hard_state = hard_state
         base_bytes = HEADER_BYTES + sum(PREFIX_BYTES + len(payload) for payload in tail)
         try:
             with self._needing_room():
@@ -161,7 +167,15 @@ class Log:
                 raise
             with self._needing_room():
                 self._go_on(segments)
-            return
+        else:
+            self._remove_before(sequence)
+        self._reached(hard_state, last_term, last_index)
+
+    def _reached(self, hard_state: HardState, last_term: int, last_index: int) -> None:
+        header, log_end = self._header, LogEnd(last_term, last_index)
+        self.durable = SyncNote(header.sequence, header.salt, self._offset, hard_state, log_end, self._salts[:-1])
+
+    def _remove_before(self, sequence: int) -> None:
         self._sealed.clear()
         with suppress(DiskFull), self._needing_room():  # what stays is not read, and goes at the next start
             for name in sorted(os.listdir(self._path)):
@@ -203,7 +217,8 @@ class Log:
     def append(self, batch: Batch) -> None:
         """Return when the batch is durable. Raises `DiskFull`; then the same batch has to come next."""
         if isinstance(batch, Restart):
-            self.begin(self._header.sequence + 1, batch.hard_state, batch.first_index, batch.last_index, ())
+            sequence = self._header.sequence + 1
+            self.begin(sequence, batch.hard_state, batch.first_index, batch.last_index, (), last_term=batch.last_term)
             return
         if self._needs_copy:
             with self._needing_room():
@@ -222,8 +237,7 @@ class Log:
             self._raise_if_full(error)
             raise
         self._offset += len(prefix) + len(payload)
-        self._last_index = batch.last_index
-        self._hard_state = batch.hard_state
+        self._reached(batch.hard_state, batch.last_term, batch.last_index)
 
     def _copy_segment(self) -> None:
         """Put a new file with the durable records of the current segment in its place."""
@@ -299,8 +313,9 @@ class Log:
         self._make_spare(max(self._segment_bytes, HEADER_BYTES + PREFIX_BYTES + len(batch.payload)))
         sequence = self._header.sequence + 1
         # Not the batch's hard state: it is durable with the batch's entries only.
-        header = Header(sequence, self._new_salt(), batch.first_index, self._hard_state, base_bytes=0)
-        self._install(header, (), Sealed(self._segment_path(self._header.sequence), self._last_index, self._size_bytes))
+        header = Header(sequence, self._new_salt(), batch.first_index, self.durable.hard_state, base_bytes=0)
+        full = Sealed(self._segment_path(self._header.sequence), self.durable.log_end.index, self._size_bytes)
+        self._install(header, (), full)
 
     def _install(self, header: Header, payloads: Sequence[bytes], *sealed: Sealed) -> None:
         """Make the spare file the segment that is filled next; it gets its name once all of this is durable."""
@@ -318,6 +333,7 @@ class Log:
         self._descriptor, self._size_bytes = self._spare, self._spare_bytes
         self._spare = None
         self._header, self._offset = header, len(whole)
+        self._salts = (*self._salts[-EARLIER_SALTS:], header.salt)
         self._needs_copy = True
         self._files.sync_directory(self._path)
         self._needs_copy = False

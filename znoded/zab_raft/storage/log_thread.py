@@ -1,4 +1,7 @@
-"""The one thread that writes the log: batches in, completions out, so that the reactor never waits for a disk."""
+"""The one thread that writes the log: batches in, completions out, so that the reactor never waits for a disk.
+
+A second thread writes the sync note, so that no batch waits for that.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from twisted.logger import Logger
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.errors import DiskFull
 from znoded.zab_raft.storage.log import Batch, Log
+from znoded.zab_raft.storage.sync_note import SyncNote
 
 _log = Logger()
 
@@ -49,14 +53,24 @@ class LogThread:
         self._abandoned = False
         self._stopped: Deferred[None] = Deferred()
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
+        self._note = log.durable
+        self._note_is_due = threading.Event()
+        self._is_closed = False
+        self._note_thread = threading.Thread(target=self._write_notes, name="log note", daemon=True)
 
     def start(self) -> None:
         """Begin to write; the log must not be used by anybody else from here on."""
+        self._note_thread.start()
         self._thread.start()
 
     def append(self, batch: Batch) -> None:
         """Have the batch made durable."""
         self._queue.put(partial(self._append, batch))
+
+    def note(self, note: SyncNote) -> None:
+        """Have the note written, in the place of any that still waits."""
+        self._note = note
+        self._note_is_due.set()
 
     def forget(self, index: int) -> None:
         """Have the segments removed that hold nothing behind `index`."""
@@ -75,10 +89,25 @@ class LogThread:
             while not self._abandoned and (task := self._next()) is not None:
                 task()
             self._log.close()
+            self._end_notes()
+            self._log.note_file.write(self._log.durable.committed(self._note.hard_state.commit)._replace(is_final=True))
         except BaseException as error:
             self._call_in_reactor(self._on_fatal, error)
+            self._end_notes()
         finally:
             self._call_in_reactor(self._stopped.callback, None)
+
+    def _write_notes(self) -> None:
+        while self._note_is_due.wait():
+            self._note_is_due.clear()
+            if self._is_closed:
+                return
+            self._log.note_file.write(self._note)
+
+    def _end_notes(self) -> None:
+        self._is_closed = True
+        self._note_is_due.set()
+        self._note_thread.join()
 
     def _next(self) -> Callable[[], None] | None:
         """The next thing to do. While nothing else is, the next segment is made ready; at a full disk, now and then."""

@@ -13,6 +13,7 @@ from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.log import Sealed
 from znoded.zab_raft.storage.segment import Record, SegmentReader, encode_entries, segment_name, sequence_of
+from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
 _log = Logger()
 
@@ -40,6 +41,7 @@ class Recovery:
         self.last_term = checkpoint_term
         self.entries: list[Entry] = []
         self.segments: list[Sealed] = []
+        self._note = read_note(log_path)
 
     @property
     def empty(self) -> bool:
@@ -49,6 +51,7 @@ class Recovery:
     def read(self) -> None:
         """Raises `LogDamaged` when something that was durable is not there or not whole."""
         previous_path = ""
+        noted_commit = 0
         for reader in self._chain():
             if not previous_path:
                 self.first_index = reader.header.first_index
@@ -60,12 +63,26 @@ class Recovery:
             previous_path = reader.path
             self._read_segment(reader)
             self.segments.append(Sealed(reader.path, self._next_index - 1, reader.size_bytes))
+            if self._note:
+                noted_commit = max(noted_commit, self._check_note(self._note, reader))
+            if reader.torn_offset is not None:
+                _log.warn(
+                    "{path} ends at offset {offset} within a torn or damaged record; dropping that record",
+                    path=reader.path,
+                    offset=reader.torn_offset,
+                )
         if self.hard_state.commit >= max(self._next_index, self._checkpoint_index + 1):
             raise LogDamaged(
                 f"{self._path} ends with index {self._next_index - 1}, but entries up to index "
                 f"{self.hard_state.commit} were committed"
             )
         self._fit_checkpoint()
+        self.learn_commit(noted_commit)
+
+    def learn_commit(self, index: int) -> None:
+        """The entry at this index was applied here, so it is committed, although no record may say so."""
+        if self.hard_state.commit < index <= self.last_index:
+            self.hard_state = self.hard_state._replace(commit=index)
 
     def stored(self, configuration: Configuration) -> StoredLog:
         """The log as the core begins with it; the configuration is the checkpoint's.
@@ -131,17 +148,29 @@ class Recovery:
                 self.entries += record.entries()
             if not is_repetition:  # otherwise the header is newer
                 self.hard_state = record.hard_state
-        if reader.torn_offset is not None:
-            if reader.header.sequence != self.sequence:  # which is begun when all before it is durable
-                raise LogDamaged(
-                    f"{reader.path} is damaged at offset {reader.torn_offset}: this is not a torn write, since "
-                    "another segment follows"
-                )
-            _log.warn(
-                "{path} ends at offset {offset} within a torn or damaged record; dropping that record",
-                path=reader.path,
-                offset=reader.torn_offset,
+        if reader.torn_offset is not None and reader.header.sequence != self.sequence:
+            raise LogDamaged(  # a segment is begun when all before it is durable
+                f"{reader.path} is damaged at offset {reader.torn_offset}: this is not a torn write, since "
+                "another segment follows"
             )
+
+    def _check_note(self, note: SyncNote, reader: SegmentReader) -> int:
+        """Raise unless what was synced is there. Returns the noted commit index, or 0 for another segment's note."""
+        if reader.header.sequence == self.sequence and reader.header.salt in note.earlier_salts:
+            path = os.path.join(self._path, segment_name(note.sequence))
+            raise LogDamaged(f"{path} is missing: it was synced up to offset {note.end}")
+        if reader.header.salt != note.salt:
+            return 0
+        if reader.end < note.end:
+            if not note.is_final or note.log_end.index > self._checkpoint_index:
+                raise LogDamaged(
+                    f"{reader.path} is damaged at offset {reader.end}: this is not a torn write, since it was synced "
+                    f"up to offset {note.end}"
+                )
+            # After a clean stop the checkpoint has every entry and the note has the vote, so nothing is lost.
+            self.hard_state = note.hard_state
+            self.segments = []
+        return note.hard_state.commit
 
     def _replace_from(self, index: int) -> None:
         """What is here from this index on was never committed.

@@ -1,6 +1,7 @@
 """What a log that may be damaged still tells for sure: the member's term and vote, and where the log ended.
 
-Every record carries all three, so the last record of the newest segment is enough, whatever is wrong before it.
+Every record carries all three, so the last record of the newest segment is enough, whatever is wrong before it. So is
+the sync note, if no valid record follows the noted end.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ from typing import NamedTuple
 
 from znoded.zab_raft.core.messages import NOBODY, HardState, LogEnd
 from znoded.zab_raft.errors import LogDamaged
-from znoded.zab_raft.storage.segment import Record, SegmentReader, segment_name, sequence_of
+from znoded.zab_raft.storage.segment import HEADER_BYTES, SegmentReader, segment_name, sequence_of
+from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
 
 class Promises(NamedTuple):
@@ -27,34 +29,41 @@ def salvage(log_path: str) -> Promises | None:
     sequences = [number for name in os.listdir(log_path) if (number := sequence_of(name)) is not None]
     if not sequences:
         return None
+    sequence, note = max(sequences), read_note(log_path)
+    path = os.path.join(log_path, segment_name(sequence))
+    noted_salt = note.salt if note and note.sequence == sequence else 0
     try:
-        with closing(SegmentReader(os.path.join(log_path, segment_name(max(sequences))), lenient=True)) as reader:
-            return _promises(reader)
+        with closing(SegmentReader(path, lenient=True, noted_salt=noted_salt)) as reader:
+            if note and _is_cut_off(reader, note):
+                return None
+            return _promises(reader, note if note and note.salt == reader.header.salt else None)
     except LogDamaged:
         return None
 
 
-def _promises(reader: SegmentReader) -> Promises | None:
+def _is_cut_off(reader: SegmentReader, note: SyncNote) -> bool:
+    """The noted end is gone, and with it the records that may have followed before the next note."""
+    if reader.header.salt == note.salt:
+        return reader.size_bytes < note.end and not note.is_final
+    return reader.header.salt in note.earlier_salts
+
+
+def _promises(reader: SegmentReader, note: SyncNote | None) -> Promises | None:
     header = reader.header
-    last: Record | None = None
-    terms: dict[int, int] = {}  # of the last entry, while no invalid record may have replaced it
-    for record in reader.valid_records():
-        if last is not None and record.offset != last.end:
-            terms = {}
-        if record.commands:
-            terms = {record.first_index + len(record.commands) - 1: record.last_term}
-        last = record
-    if last is None:
-        if not reader.has_header:
-            return None
-        state, end, last_index = header.hard_state, reader.end, header.first_index - 1
-    else:
-        state, end, last_index = last.hard_state, last.end, last.first_index + len(last.commands) - 1
-        if last.offset < header.base_bytes:
-            state = header.hard_state
+    state, end, last_term, last_index = header.hard_state, HEADER_BYTES, 0, header.first_index - 1
+    if note:
+        state, end, (last_term, last_index) = note.hard_state, note.end, note.log_end
+    for record in reader.valid_records(end):
+        if record.commands or record.offset != end:  # an invalid record may have replaced the last entry
+            last_term = record.last_term
+        if record.offset >= header.base_bytes:  # otherwise the header is newer
+            state = record.hard_state
+        end, last_index = record.end, record.first_index + len(record.commands) - 1
+    if end == HEADER_BYTES and not (note or reader.has_header):
+        return None
     if end < header.base_bytes:
         return _beyond_term(state) if reader.size_bytes > header.base_bytes else None
-    return Promises(state.term, state.vote, LogEnd(terms.get(last_index, state.term), last_index))
+    return Promises(state.term, state.vote, LogEnd(last_term or state.term, last_index))
 
 
 def _beyond_term(state: HardState) -> Promises:

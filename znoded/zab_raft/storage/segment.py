@@ -137,10 +137,11 @@ class SegmentReader:
     or None.
     """
 
-    def __init__(self, path: str, *, lenient: bool = False) -> None:
+    def __init__(self, path: str, *, lenient: bool = False, noted_salt: int = 0) -> None:
         """Raise `LogDamaged` when the header is not valid.
 
-        If `lenient`, then `has_header` is false instead, and only `valid_records` is of use.
+        If `lenient`, then `has_header` is false instead, and only `valid_records` is of use. That needs the salt: the
+        first record's, or else `noted_salt`.
         """
         self.path = path
         with open(path, "rb") as file:
@@ -154,10 +155,11 @@ class SegmentReader:
         except LogDamaged:
             # Only a mark that the header nearly confirms: a reused file holds old records under another salt.
             salt, first_mark = (self._data[at : at + _SALT_BYTES] for at in (_SALT_OFFSET, HEADER_BYTES))
-            if not lenient or sum(map(eq, salt, first_mark)) < _SALT_BYTES - 1:
+            is_confirmed = all(first_mark) and sum(map(eq, salt, first_mark)) >= _SALT_BYTES - 1
+            if not lenient or not (is_confirmed or noted_salt):
                 raise
             self.has_header = False
-            self.header = Header(0, int.from_bytes(first_mark), 0, HardState(), 0)
+            self.header = Header(0, int.from_bytes(first_mark) if is_confirmed else noted_salt, 0, HardState(), 0)
         self.end = HEADER_BYTES
         self.torn_offset: int | None = None
         self._mark = self.header.salt.to_bytes(_SALT_BYTES)
@@ -183,7 +185,7 @@ class SegmentReader:
 
     def valid_records(self, offset: int = HEADER_BYTES) -> Iterator[Record]:
         """All valid records from `offset` on, also those behind an invalid one."""
-        while self.header.salt and (offset := self._data.find(self._mark, offset)) >= 0:
+        while (offset := self._data.find(self._mark, offset)) >= 0:
             if offset % ALIGNMENT_BYTES == 0 and (record := self._record_at(offset)):
                 yield record
                 offset = record.end
