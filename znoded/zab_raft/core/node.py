@@ -108,6 +108,8 @@ class Node:
         partner: Partner | None = None,
     ) -> None:
         self.raft = Raft(member, stored, hard_state, options or Options(), random_below, floor, partner)
+        #: While the driver sets this, no Ready has committed entries.
+        self.holds_committed = False
         self._stored_vote = hard_state.term, hard_state.vote
         self._numbers_taken = 0
         self._numbers_stored = 0
@@ -383,7 +385,7 @@ class Node:
         self.raft.applied()
 
     def _take_committed(self) -> list[Entry]:
-        if self._applying.full:
+        if self._applying.full or self.holds_committed:
             return []
         room_bytes = self.raft.options.applying_bytes - self._applying.bytes
         committed = self.raft.log.take_committed(room_bytes)

@@ -1,8 +1,13 @@
 """How the members of a cell change, as pure functions: the way of the Raft core from one roster to the next.
 
 A member that is to vote joins as a learner, since a voter that has nothing yet only weakens the cell. The leader
-promotes it when it has caught up; until then the roster already calls it a voter. All else happens at once: members
-leave, and voters become learners, in one joint change if it is more than one.
+promotes it when it has caught up; until then the roster already calls it a voter.
+
+A voter leaves as a learner, too. First the voters that go are demoted, in one joint change if it is more than one; the
+roster stays as it is. Only the next entry has the client's command. A majority of the remaining voters commits that
+entry, and stores with it that the demotion is committed. So once the client has its answer, or the roster shows the
+change, those voters need the others no more, even after a crash. If the request is lost in between, the roster still
+calls the demoted members voters, and they are promoted again.
 """
 
 from __future__ import annotations
@@ -35,6 +40,12 @@ def change(roster: Membership, configuration: Configuration, context: bytes) -> 
     if voters_changed > 1:
         return ConfChange(ChangeKind.ENTER_JOINT, steps, auto_leave=True, context=context)
     return ConfChange(ChangeKind.SIMPLE, steps, context=context)
+
+
+def demotion(before: Configuration, after: Configuration) -> ConfChange | None:
+    """What has to be applied before a change that leads to `after` is proposed; None if no voter goes."""
+    steps = [Step(StepKind.ADD_LEARNER, raft_id) for raft_id in sorted(before.voters - after.voters)]
+    return ConfChange.of(*steps) if steps else None
 
 
 def promotion(roster: Membership, configuration: Configuration, synced: Collection[int]) -> ConfChange | None:

@@ -10,10 +10,11 @@ from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.membership.changes import keeps_quorum
+from znoded.zab_raft.membership.changes import demotion, keeps_quorum
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.machine import LeaderListener, MembershipPlanner, Plan, Refusal
 from znoded.zab_raft.replica.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
+from znoded.zab_raft.replica.removal_notice import Removal
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
 BATCH_BYTES_LIMIT = 1 << 20
@@ -37,6 +38,8 @@ class Proposals:
         self.batch_clients = 0
         #: For the core, in order.
         self.waiting: list[Proposal] = []
+        #: Was proposed just now; whoever acts on that resets it.
+        self.removal: Removal | None = None
         self._leader = leader
         self._planner = planner
         self._synced = synced
@@ -132,22 +135,30 @@ class Proposals:
             node.propose([planned])
         elif refusal := self._try_change(node, planned):
             node.propose([self._planner.refused_change(command, refusal)])
+        else:
+            return
         del self.waiting[0]
 
     def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
-        """Propose the change, or say why not. Raises Refused if it can be proposed later."""
+        """Propose the next step of the change, or say why not. Raises Refused if it can be proposed later."""
         try:
             after = changed(node.configuration, plan.change)
             before = plan.roster if plan.has_moved else self._planner.roster
             if not keeps_quorum(after, self._synced(), before, plan.roster):
                 return Refusal.NO_QUORUM
-            node.propose_change(plan.change)
+            if first := demotion(node.configuration, after):
+                node.propose_change(first)
+                return None  # the request goes on waiting, and is planned again
+            index = node.propose_change(plan.change)
         except Refused as refused:
             if refused.reason is Reason.CHANGE_PENDING:
                 return Refusal.PENDING
             if refused.reason is Reason.BAD_CHANGE:
                 return Refusal.IMPOSSIBLE
             raise
+        del self.waiting[0]
+        if removed := node.configuration.members - after.members:
+            self.removal = Removal(node.term, index, removed)
         return None
 
 

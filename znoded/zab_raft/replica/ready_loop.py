@@ -26,6 +26,7 @@ from znoded.zab_raft.replica.machine import StateMachine
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.read_barrier import ReadBarrier
+from znoded.zab_raft.replica.removal_notice import RemovalNotice
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.timings import Timings
@@ -85,6 +86,7 @@ class ReadyLoop:
         self._timings = timings
         self._wake = wake
         self._call_soon = call_soon_of(reactor)
+        self._removal_notice = RemovalNotice(reactor, node, peers.connected, wake)
 
     def turn(self) -> None:
         """A turn at once leaves the one that is due: else both had another one follow, and they would add up."""
@@ -100,6 +102,9 @@ class ReadyLoop:
         waiting = len(proposals.waiting)
         if self._group_commit.is_over(waiting, proposals.batch_clients) or (waiting and proposals.may_go_on(node)):
             proposals.propose(node)
+            if proposals.removal:
+                self._removal_notice.proposed(proposals.removal)
+                proposals.removal = None
         self._reads.ask(node)
         self._take_readies(node)
         if proposals.waiting and proposals.may_go_on(node):

@@ -1,0 +1,64 @@
+"""A removed member learns that its removal is committed before the leader disconnects it.
+
+The leader commits the removal without that member, and closes the connection when it applies the entry. The client that
+asked may be connected there and wait for its answer. So the leader applies the entry a moment later than the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.progress import Mode, Progress
+
+#: How often the leader checks. It is also the time that the commit notice has to leave.
+POLL_S = 0.005
+#: After the commit, a slow member is not waited for longer than this many polls.
+MAX_POLLS = 100
+
+
+class Removal(NamedTuple):
+    """The entry at `entry_index`, proposed in `term`, removes these members."""
+
+    term: int
+    entry_index: int
+    members: frozenset[int]
+
+
+class RemovalNotice:
+    """`wake()` asks for a turn of the `ReadyLoop`."""
+
+    def __init__(
+        self, reactor: Reactor, node: Node, connected: Callable[[int], bool], wake: Callable[[], None]
+    ) -> None:
+        self._reactor = reactor
+        self._node = node
+        self._connected = connected
+        self._wake = wake
+
+    def proposed(self, removal: Removal) -> None:
+        """Everything before the entry is applied."""
+        if self._listeners(removal):
+            self._node.holds_committed = True
+            self._reactor.callLater(POLL_S, self._poll, removal, MAX_POLLS)
+
+    def _poll(self, removal: Removal, polls_left: int) -> None:
+        node, index = self._node, removal.entry_index
+        if node.leading_term != removal.term or not polls_left:
+            node.holds_committed = False
+            self._wake()
+            return
+        if node.committed_index >= index:
+            is_sent = all(_was_sent(node.progress[member], index) for member in self._listeners(removal))
+            polls_left = 0 if is_sent else polls_left - 1
+        self._reactor.callLater(POLL_S, self._poll, removal, polls_left)
+
+    def _listeners(self, removal: Removal) -> list[int]:
+        progress = self._node.progress
+        return [member for member in removal.members if self._connected(member) and not progress[member].is_silent]
+
+
+def _was_sent(progress: Progress, index: int) -> bool:
+    return progress.mode is Mode.REPLICATE and progress.next_index > index and not progress.lacks_commit(index)
