@@ -9,7 +9,7 @@ MUTANTS = [
         "a-record-is-split-in-two",
         "log.py",
         "        prefix = record_prefix(self._header.salt, payload)\n",
-        "        ahead = encode_entries(self._last_index + 1, batch.hard_state, [])\n"
+        "        ahead = encode_entries(self.durable.log_end.index + 1, batch.hard_state, [])\n"
         "        prefix = record_prefix(self._header.salt, ahead) + ahead\n"
         "        prefix += record_prefix(self._header.salt, payload)\n",
     ),
@@ -21,6 +21,12 @@ MUTANTS = [
     ),
     Mutant("checksum-of-a-header-is-ignored", "segment.py", " or crc32c(rest) != checksum:", ":"),
     Mutant("damage-is-taken-for-a-torn-tail", "segment.py", " or self._has_record_behind(offset):", ":"),
+    Mutant("synced-record-is-taken-for-a-torn-one", "recovery.py", "if reader.end < note.end:", "if False:"),
+    Mutant("missing-segment-is-not-noticed", "recovery.py", "reader.header.salt in note.earlier_salts", "False"),
+    Mutant("note-of-another-log-counts", "recovery.py", "if reader.header.salt != note.salt:", "if False:"),
+    Mutant("noted-commit-is-ignored", "recovery.py", "        self.learn_commit(noted_commit)\n", ""),
+    Mutant("checksum-of-the-note-is-ignored", "sync_note.py", " or head != _HEAD.pack(_MAGIC, crc32c(rest))", ""),
+    Mutant("cut-off-log-is-salvaged", "salvage.py", "if note and _is_cut_off(reader, note):", "if False:"),
     Mutant(
         "a-failed-write-is-tried-again",
         "log_thread.py",
@@ -54,4 +60,17 @@ MUTANTS = [
         "self.write(descriptor, offset, pieces)\n        self.sync(descriptor)",
         "self.sync(descriptor)\n        self.write(descriptor, offset, pieces)",
     ),
+]
+
+#: In `znoded/zab_raft`. The simulator's scripts have to find these.
+ACKNOWLEDGED = [
+    Mutant("log-is-never-noted", "replica/note_schedule.py", "self._write(note)", "pass"),
+    Mutant(
+        "salvage-ignores-the-note", "storage/salvage.py", "max(sequences), read_note(log_path)", "max(sequences), None"
+    ),
+    Mutant("voters-leave-in-one-step", "replica/proposals.py", "demotion(node.configuration, after)", "None"),
+    Mutant(
+        "removed-member-is-not-told", "replica/removal_notice.py", "holds_committed = True", "holds_committed = False"
+    ),
+    Mutant("applied-change-is-forgotten", "replica/start.py", "recovery.learn_commit(standing.at)", "pass"),
 ]

@@ -1,15 +1,17 @@
 """The disk of a simulated member: real files in memory, a log thread and a checkpoint thread that the world drives.
 
-What was given to the log and is not written yet is lost in a crash, but for the beginning of the record that was being
-written, now and then.
+What was given to the log and is not written yet is lost in a crash, but for a part of the record that was being
+written, now and then. A sync note that was being written is lost or torn likewise.
 """
 
 from __future__ import annotations
 
 import errno
 import os
+import random
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -19,6 +21,10 @@ from twisted.python.failure import Failure
 from tests.simulation.world import Process
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Batch, Log
+from znoded.zab_raft.storage.sync_note import SyncNote
+
+#: Smaller than a real one, as the simulated records are.
+SECTOR_BYTES = 64
 
 
 class TornRecord(Exception):
@@ -29,10 +35,14 @@ class TornRecord(Exception):
 
 
 class QuickFiles(Files):
-    """Files on a file system in memory: nothing there has to be synced. `torn_bytes` is what the next write leaves."""
+    """Files on a file system in memory: nothing there has to be synced. `torn_bytes` is what the next write leaves.
+
+    With a `scatter`, it leaves any of its sectors instead.
+    """
 
     def __init__(self) -> None:
         self.torn_bytes: int | None = None
+        self.scatter: random.Random | None = None
 
     def sync(self, descriptor: int) -> None: ...
 
@@ -41,7 +51,12 @@ class QuickFiles(Files):
     def write_synced(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
         if self.torn_bytes is not None:
             record = b"".join(pieces)
-            self.write(descriptor, offset, [record[: self.torn_bytes]])
+            if self.scatter is None:
+                self.write(descriptor, offset, [record[: self.torn_bytes]])
+            else:
+                for start in range(0, len(record), SECTOR_BYTES):
+                    if self.scatter.random() < 0.5:
+                        self.write(descriptor, offset + start, [record[start : start + SECTOR_BYTES]])
             raise TornRecord(os.pread(descriptor, len(record), offset) == record)
         self.write(descriptor, offset, pieces)
 
@@ -74,11 +89,14 @@ class WorldLogThread:
         self.on_writable = on_writable
         self.on_synced = on_synced
         self.log = log
+        #: When the last record was written, or the disk last kept a note waiting.
+        self.busy_s = process.world.now_s
         self._process = process
         self._disk = disk
         self._on_durable = on_durable
         self._on_fatal = on_fatal
         self._waiting: deque[Batch] = deque()
+        self._note: SyncNote | None = None
         self._is_writing = False
         self._is_over = False
         self._stopped: Deferred[None] | None = None
@@ -90,13 +108,28 @@ class WorldLogThread:
         self._waiting.append(batch)
         self.go_on()
 
+    def note(self, note: SyncNote) -> None:
+        if self._note is None:
+            self._process.at(self._disk.write_s, self._write_note, f"{self._process.name} notes")
+        self._note = note
+
+    def _write_note(self) -> None:
+        if self._is_over or self._note is None:
+            return
+        if self._disk.hangs or self._disk.fails:
+            self.busy_s = self._process.world.now_s
+            self._process.at(0.1, self._write_note, f"{self._process.name} note hangs")
+            return
+        self.log.note_file.write(self._note)
+        self._note = None
+
     def forget(self, index: int) -> None:
         if not self._is_over:
             self.log.forget(index)
 
     def stop(self) -> Deferred[None]:
         if not self._waiting or self._disk.is_full or self._is_over:
-            self._close()
+            self._close_cleanly()
             return succeed(None)
         self._stopped = Deferred()
         return self._stopped
@@ -113,7 +146,11 @@ class WorldLogThread:
             except TornRecord as torn:
                 if torn.is_whole:
                     self._on_durable(batch)
-            self._disk.files.torn_bytes = None
+        if self._note and torn_share is not None:
+            self._disk.files.torn_bytes = int(SECTOR_BYTES * torn_share)
+            with suppress(TornRecord):
+                self.log.note_file.write(self._note)
+        self._disk.files.torn_bytes = None
         self._close()
 
     def go_on(self) -> None:
@@ -132,6 +169,7 @@ class WorldLogThread:
             self.log.close()
             self._on_fatal(OSError(errno.EIO, "the disk fails"))
             return
+        self.busy_s = self._process.world.now_s
         batch = self._waiting.popleft()
         self.log.append(batch)
         if not self.log.has_spare:
@@ -143,9 +181,14 @@ class WorldLogThread:
     def _report(self, batch: Batch) -> None:
         self.on_synced(batch)
         if self._stopped and not self._waiting:
-            self._close()
+            self._close_cleanly()
             stopped, self._stopped = self._stopped, None
             stopped.callback(None)
+
+    def _close_cleanly(self) -> None:
+        if not self._is_over:
+            self.log.note_file.write(self.log.durable._replace(is_final=True))
+        self._close()
 
     def _close(self) -> None:
         if not self._is_over:

@@ -1,16 +1,19 @@
-"""What goes wrong with the disks of a simulated cell: they are slow, full, fail, hang, and flip bits."""
+"""What goes wrong with the disks of a simulated cell: they are slow, full, fail, hang, flip bits, and lose power."""
 
 from __future__ import annotations
 
+import random
 from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tests.simulation.disk import SECTOR_BYTES
 from tests.simulation.trouble import ELECTION_MS
 from tests.zab_raft.core.history import require
-from tests.zab_raft.damage import flip_byte, flip_stored_value
+from tests.zab_raft.damage import flip_byte, flip_stored_value, zero_bytes
 from znoded.zab_raft.replica.health import BAD_DISK_ELECTIONS, STALL_ELECTIONS
 from znoded.zab_raft.storage.segment import SegmentReader
+from znoded.zab_raft.storage.sync_note import NOTE_FILE, read_note
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
@@ -18,6 +21,10 @@ if TYPE_CHECKING:
 
 #: Time for a hung leader to hand over, and for any hung member to notice that it has stalled.
 NOTICE_S = 2 * (BAD_DISK_ELECTIONS + STALL_ELECTIONS) * ELECTION_MS / 1000
+#: A member that has run undisturbed for so long after a write must know that the write was synced.
+NOTED_S = 1.5
+#: The share of runs in which all machines lose power at once.
+BLACKOUT_ODDS = 0.25
 
 
 class DiskFaults:
@@ -26,7 +33,48 @@ class DiskFaults:
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._chance = simulation.chance
+        self._own_chance = random.Random(f"{simulation.seed} disks")
         self.victim: Machine | None = None
+
+    def start(self) -> None:
+        if self._own_chance.random() < BLACKOUT_ODDS:
+            self._plan_blackout()
+
+    def _plan_blackout(self) -> None:
+        self._simulation.world.at(self._own_chance.uniform(0.5, 5.0), "blackout", self._black_out)
+
+    def _black_out(self) -> None:
+        """It waits for a write to tear."""
+        simulation = self._simulation
+        if simulation.is_calm:
+            return
+        if not self.writers():
+            simulation.world.at(0.005, "blackout", self._black_out)
+            return
+        for machine in self.cut_all_power():
+            simulation.world.at(self._own_chance.uniform(0.0, 0.5), "the power is back", partial(self._boot, machine))
+        self._plan_blackout()
+
+    def _boot(self, machine: Machine) -> None:
+        if not self._simulation.is_calm:
+            machine.start()
+
+    def writers(self) -> list[Machine]:
+        """The machines that are writing a record."""
+        machines = self._simulation.machines.values()
+        return [each for each in machines if each.runs and each.log_thread and each.log_thread._waiting]
+
+    def cut_all_power(self) -> list[Machine]:
+        """Every write under way is torn. Returns the machines that ran."""
+        chance = self._own_chance
+        self._simulation.reached["blackout"] += 1
+        self._simulation.reached["torn write in a blackout"] += len(self.writers())
+        running = [machine for machine in self._simulation.machines.values() if machine.runs]
+        for machine in running:
+            machine.disk.files.scatter = chance.choice((None, chance))
+            machine.end(is_heard=False, torn_share=chance.random())
+            machine.disk.files.scatter = None
+        return running
 
     def slow_down(self, machine: Machine | None) -> None:
         if machine:
@@ -82,21 +130,50 @@ class DiskFaults:
             machine.start()
 
     def damage_log(self, machine: Machine) -> None:
+        """Anywhere, except in a last record that was synced a moment ago: that is taken for a torn write."""
         self.victim = machine
         self._simulation.world.note(f"a bit flips in the log of {machine.number}")
+        is_noted = self._must_know_its_end(machine)
         machine.end()
-        self._flip_in_log(machine)
-        machine.start()
-
-    def _flip_in_log(self, machine: Machine) -> None:
-        """Not in the last record: that is taken for a torn write."""
         *_, newest = segments = sorted((machine.path / "log").glob("*.log"))
         path = self._chance.choice(segments)
         with closing(SegmentReader(str(path), lenient=True)) as reader:
             records = list(reader.valid_records())
-        if records and not (machine.path / "repair").exists():
-            flip_byte(path, self._chance.randrange(records[-1].offset if path == newest else records[-1].end))
-            self._simulation.reached["flipped log"] += 1
+        if records and not machine.is_under_repair:
+            offset = self._chance.randrange(records[-1].offset if path == newest else records[-1].end)
+            if is_noted and self._own_chance.random() < 0.7:
+                self.damage_last_record(machine)
+            else:
+                flip_byte(path, offset)
+                self._simulation.reached["flipped log"] += 1
+                if self._own_chance.random() < 0.2 and (note := machine.path / "log" / NOTE_FILE).exists():
+                    zero_bytes(note, 0, SECTOR_BYTES)
+        machine.start()
+
+    def _must_know_its_end(self, machine: Machine) -> bool:
+        """It has noted its last record, or has had the time to."""
+        thread = machine.log_thread
+        if thread is None or not machine.serves:
+            return False
+        note, durable = read_note(str(machine.path / "log")), thread.log.durable
+        if note and (note.salt, note.end) == (durable.salt, durable.end):
+            return True
+        return self._simulation.world.now_s - max(thread.busy_s, machine.trouble_s) > NOTED_S + machine.disk.write_s
+
+    def damage_last_record(self, machine: Machine) -> None:
+        """Of a machine that is off: a bit flips, or a sector or page reads as zeros."""
+        self.victim, chance = machine, self._own_chance
+        path = max((machine.path / "log").glob("*.log"))
+        with closing(SegmentReader(str(path), lenient=True)) as reader:
+            records = list(reader.valid_records())
+        if not records:
+            return
+        self._simulation.world.note(f"the last record of {machine.number} is damaged")
+        self._simulation.reached["damaged last record"] += 1
+        if size_bytes := chance.choice((0, 0, 512, 4096)):
+            zero_bytes(path, records[-1].offset // size_bytes * size_bytes, size_bytes)
+        else:
+            flip_byte(path, chance.randrange(records[-1].offset, records[-1].end))
 
     def hang_for_long(self, machine: Machine) -> None:
         """In a calm cell with busy clients: the member must lose its clients, its leadership and the leader's trust."""
