@@ -81,7 +81,7 @@ def _blackouts(run: Scenario) -> None:
 
 
 def _shrink(staying: set[int], at: int, back: set[int], run: Scenario, demotes: bool = False) -> None:
-    """Member 1 leads. The power fails as soon as any member shows the change, which the one asked does as it answers."""
+    """Member 1 leads. The power fails as soon as the change is answered or, in even seeds, shown at any member."""
     run.elect(1)
     leaving = sorted(run.machines.keys() - staying)
     if demotes:

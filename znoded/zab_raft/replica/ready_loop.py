@@ -86,7 +86,7 @@ class ReadyLoop:
         self._timings = timings
         self._wake = wake
         self._call_soon = call_soon_of(reactor)
-        self._removal_notice = RemovalNotice(reactor, node, peers.connected, wake)
+        self._removal_notice = RemovalNotice(reactor, node, life, peers.connected, wake)
 
     def turn(self) -> None:
         """A turn at once leaves the one that is due: else both had another one follow, and they would add up."""

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Mode, Progress
+from znoded.zab_raft.replica.lifecycle import Lifecycle
 
 #: How often the leader checks. It is also the time that the commit notice has to leave.
 POLL_S = 0.005
@@ -31,10 +32,11 @@ class RemovalNotice:
     """`wake()` asks for a turn of the `ReadyLoop`."""
 
     def __init__(
-        self, reactor: Reactor, node: Node, connected: Callable[[int], bool], wake: Callable[[], None]
+        self, reactor: Reactor, node: Node, life: Lifecycle, connected: Callable[[int], bool], wake: Callable[[], None]
     ) -> None:
         self._reactor = reactor
         self._node = node
+        self._life = life
         self._connected = connected
         self._wake = wake
 
@@ -46,18 +48,21 @@ class RemovalNotice:
 
     def _poll(self, removal: Removal, polls_left: int) -> None:
         node, index = self._node, removal.entry_index
-        if node.leading_term != removal.term or not polls_left:
+        if self._life.failed or node.leading_term != removal.term or not polls_left:
             node.holds_committed = False
             self._wake()
             return
         if node.committed_index >= index:
-            is_sent = all(_was_sent(node.progress[member], index) for member in self._listeners(removal))
+            is_sent = all(_was_sent(progress, index) for progress in self._listeners(removal))
             polls_left = 0 if is_sent else polls_left - 1
         self._reactor.callLater(POLL_S, self._poll, removal, polls_left)
 
-    def _listeners(self, removal: Removal) -> list[int]:
-        progress = self._node.progress
-        return [member for member in removal.members if self._connected(member) and not progress[member].is_silent]
+    def _listeners(self, removal: Removal) -> list[Progress]:
+        return [
+            progress
+            for member, progress in self._node.progress.items()
+            if member in removal.members and self._connected(member) and not progress.is_silent
+        ]
 
 
 def _was_sent(progress: Progress, index: int) -> bool:
