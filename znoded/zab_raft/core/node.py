@@ -385,7 +385,9 @@ class Node:
         self.raft.applied()
 
     def _take_committed(self) -> list[Entry]:
-        if self._applying.full or self.holds_committed:
+        if self.holds_committed:
+            return []
+        if self._applying.full:
             return []
         room_bytes = self.raft.options.applying_bytes - self._applying.bytes
         committed = self.raft.log.take_committed(room_bytes)
