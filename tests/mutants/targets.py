@@ -24,6 +24,7 @@ LOG = Room(
     "znoded/zab_raft/storage",
     log.MUTANTS,
     [
+        "tests/zab_raft/storage/test_sync_note.py",
         "tests/zab_raft/replica/test_cell_log.py",
         "tests/zab_raft/storage/test_segment.py",
         "tests/zab_raft/storage/test_files.py",
@@ -32,6 +33,7 @@ LOG = Room(
         "tests/crash/test_faults.py",
     ],
 )
+ACKNOWLEDGED = Room("znoded/zab_raft", log.ACKNOWLEDGED, ["tests/simulation/test_durability.py"])
 TREE = Room(
     "znoded/tree",
     tree.MUTANTS,
@@ -68,4 +70,4 @@ LEASES = Room(
         "tests/proxy/test_report_link.py",
     ],
 )
-ROOMS = [CORE, LOG, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS]
+ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS]

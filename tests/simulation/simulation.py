@@ -144,6 +144,7 @@ class Simulation:
         self.versions.start()
         self.features.start()
         self.operator.start()
+        self.disk_faults.start()
         self.let_pass(self.trouble.lasts_s)
         self._end_trouble()
         if OneQuorum(self).check():

@@ -23,6 +23,7 @@ from znoded.zab_raft.storage.log_location import LOCATION_FILE
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.seed import new_seed
 from znoded.zab_raft.storage.segment import sequence_of
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 USE_ANOTHER = "use another backup"
 
@@ -100,11 +101,11 @@ def _keep_members_out(path: str, held: ExitStack) -> None:
 
 
 def _stored_files(path: str) -> list[str]:
-    """The checkpoint and the log's segments, relative to the data directory."""
+    """The checkpoint and the log's segments and sync note, relative to the data directory."""
     names = [os.path.join("state", DATA_FILE)]
     if os.path.exists(os.path.join(path, "state", INCREMENT_FILE)):
         names.append(os.path.join("state", INCREMENT_FILE))
     with suppress(FileNotFoundError):
-        segments = [name for name in os.listdir(os.path.join(path, "log")) if sequence_of(name) is not None]
-        names += [os.path.join("log", name) for name in segments]
+        found = os.listdir(os.path.join(path, "log"))
+        names += [os.path.join("log", name) for name in found if sequence_of(name) is not None or name == NOTE_FILE]
     return names

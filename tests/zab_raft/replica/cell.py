@@ -27,6 +27,7 @@ from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Batch, Log
 from znoded.zab_raft.storage.options import StorageOptions
+from znoded.zab_raft.storage.sync_note import SyncNote
 
 STEP_S = 0.001
 PATIENCE_S = 30.0
@@ -77,6 +78,10 @@ class HandLogThread:
     def append(self, batch: Batch) -> None:
         self.waiting.append(batch)
         self._reactor.callLater(0, self._work)
+
+    def note(self, note: SyncNote) -> None:
+        if not self.dead and not self.held:
+            self.log.note_file.write(note)
 
     def forget(self, index: int) -> None:
         if not self.dead:

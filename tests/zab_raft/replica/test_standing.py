@@ -95,7 +95,7 @@ def test_only_the_partner_is_excused_and_only_for_what_followed_the_change_to_tw
 ) -> None:
     cell = Cell(quick_path).start()
     change(cell, 1, "1", "2", "3L")
-    term, changed_at = cell[1].replica.term, cell[1].replica.applied_index
+    term, changed_at = cell[1].replica.term, cell[1].replica.applied_index - 1  # the demotion
     cell[2].cut_power()
     cell.propose(1, 2)
     cell.run(0.1)
@@ -117,7 +117,7 @@ def test_a_survivor_needs_recovery_until_the_removal_of_the_other_voter_has_take
     cell.run(0.1)
     cell[1].kill()
     with closing(survivor(cell[1].directory)) as stopped:
-        assert stopped.roster.voters == {1}
+        assert stopped.roster.voters == ({1} if is_committed else {1, 2})
         assert (stopped.needs_others, list(stopped.others)) == ((False, []) if is_committed else (True, [2]))
 
 

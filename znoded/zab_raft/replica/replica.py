@@ -36,6 +36,7 @@ from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.lossy_leader import LossyLeader
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.note_schedule import NoteSchedule
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.own_proposals import ChangeRequest
 from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents, Receivers
@@ -193,6 +194,7 @@ class Replica:
         self._log_thread = log_thread = self._make_log_thread(
             recovered.log, reactor, lambda batch: self._loop.written(batch), self._room_changed, life.fail
         )
+        self._notes = NoteSchedule(recovered.log, log_thread.note)
         self._write_queue = write_queue = WriteQueue(log_thread.append, lambda ready: self._snapshots.install(ready))
         make_checkpointer = partial(
             Checkpointer, reactor, options.storage, store, machine, on_fatal=life.fail, pool=self._make_pool()
@@ -509,6 +511,7 @@ class Replica:
         node = self._running
         self._life.guarded(node.tick)
         self._reads.tick()
+        self._notes.tick(node.applied_index)
         if node.checkpoint_wanted and not self._checkpointer.is_stuck:
             self._checkpointer.begin()
         self._members.admit(node)

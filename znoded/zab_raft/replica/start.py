@@ -85,15 +85,18 @@ def recover(
             membership.bootstrap(cell.founding_roster)
         if store.index:
             machine.load(read_table)
+    standing = read_standing(directory.path, directory.meta.cell)
+    if standing:
+        recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force
     recovery.cut_tail(log_tail_bytes)
     state = recovery.hard_state
     log = Log(directory.log_path, segment_bytes, directory.files)
     indexes = recovery.first_index, recovery.last_index
     tail = list(recovery.tail())
-    log.begin(recovery.sequence + 1, state, *indexes, [payload for _, payload in tail], recovery.segments)
+    payloads = [payload for _, payload in tail]
+    log.begin(recovery.sequence + 1, state, *indexes, payloads, recovery.segments, recovery.last_term)
     directory.set_initialised()
     stored = recovery.stored(cell.configuration)
-    standing = read_standing(directory.path, directory.meta.cell)
     partner = standing.partner(floor) if standing else None
     node = Node(directory.identity.raft_id, stored, state, random_below, options, floor, partner)
     return Recovered(cell, node, log, [(last_index, len(payload)) for last_index, payload in tail])
