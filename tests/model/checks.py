@@ -35,6 +35,7 @@ CHECKS = {
     "two_voters": Check(TWO_VOTERS),
     "two_voters_both_damaged": Check("N=2 DAMAGES=2 CHANGES=1"),
     "two_repairs": Check("N=3 DAMAGES=2 WIPES=1 WRITES=2", is_large=True),
+    "demotion": Check("N=3 DEMOTES CHANGES=1 WIPES=1 DAMAGES=1", is_large=True),
     "recover": Check(RECOVER),
     "recover_five": Check("N=5 RECOVERIES=1 WIPES=1"),
     "recover_and_repair": Check(RECOVER_AND_REPAIR),

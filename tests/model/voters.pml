@@ -45,7 +45,8 @@
 #endif
 
 /* With HEALS the leader replaces members by itself. With TWIN a second process has the number of the last machine; with
- * SHARED_ADDRESS both answer at its address, and neither is ever cut off from the leader. */
+ * SHARED_ADDRESS both answer at its address, and neither is ever cut off from the leader. With DEMOTES a voter may
+ * become a learner first, as before its removal, and is promoted again if that does not follow. */
 
 /* ---- Switches: each takes one rule out, and a check must then fail. ----
  *
@@ -607,6 +608,15 @@ inline propose() {
     :: MAY_REMOVE(WITH_NEXT(p)) -> d_step { changes++; append(); remove(WITH_NEXT(p)) }
     :: MAY_REMOVE(BIT(p)) -> d_step { changes++; append(); remove(BIT(p)); add(BIT(p)); REACHED(replace) }
 #endif
+#ifdef DEMOTES
+    :: MAY_REMOVE(BIT(p)) && IN(log[head].voters, p) ->
+        d_step {
+            changes++; append();
+            log[head].voters = log[head].voters & ~BIT(p);
+            log[head].joining = log[head].joining | BIT(p);
+            REACHED(demote)
+        }
+#endif
 #ifdef HEALS
     :: MAY_REPLACE(p) -> d_step { replace_by_leader() }
 #endif
@@ -647,8 +657,7 @@ inline find_partner() {
     pair_is_unsettled = pair_is_unsettled || !ok || !IN(DECIDERS(k), log[k].leader);
 #ifndef NO_PARTNER
     if
-    :: COUNT(DECIDERS(p)) == 2 && IN(DECIDERS(p), m) && IN(DECIDERS(p), log[k].leader) &&
-       (ok || dir[m].tail != NEW_TERM) ->
+    :: COUNT(DECIDERS(p)) == 2 && IN(DECIDERS(p), m) && IN(DECIDERS(p), log[k].leader) ->
         dir[m].partner = DECIDERS(p) & ~BIT(m);
 #ifndef PARTNER_FROM_NOTHING
         /* If the partner led, m may have recorded any commit index: 0 is the worst case. */

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import core, digests, leases, log, repair, tree, voters
+from tests.mutants import core, digests, healing, leases, log, repair, tree, voters
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -60,6 +60,12 @@ VOTERS = Room(
         "tests/zab_raft/replica/test_bindings.py",
     ],
 )
+HEALING = Room(
+    "znoded/zab_raft",
+    healing.MUTANTS,
+    ["tests/zab_raft/replica/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
+)
+SIMULATED_HEALING = Room("znoded/zab_raft", healing.SIMULATED, ["tests/simulation/test_lost_data.py"])
 LEASES = Room(
     "znoded",
     leases.MUTANTS,
@@ -70,4 +76,4 @@ LEASES = Room(
         "tests/proxy/test_report_link.py",
     ],
 )
-ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS]
+ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING]

@@ -39,5 +39,11 @@ MUTANTS = [
     Mutant("two-voters-wait-for-each-other", "replica/start.py", "floor, partner)", "floor, None)"),
     Mutant("partner-needs-no-log", "core/raft.py", "min(self.floor, self._partner.committed)", "LogEnd()"),
     Mutant("anybody-is-the-partner", "core/raft.py", " and self._partner.member == candidate", ""),
+    Mutant(
+        "partner-ends-with-an-unfinished-election", "membership/standing.py", "ALL_TERMS if meta", "node.term if meta"
+    ),
+    Mutant(
+        "partner-outlasts-a-third-leader", "membership/standing.py", "if stored and stored.pair_term and", "if 0 and"
+    ),
     Mutant("partner-outlasts-its-term", "membership/standing.py", " or floor > LogEnd(self.pair_term + 1, 0)", ""),
 ]

@@ -54,7 +54,7 @@ class LostData:
         others = list(simulation.machines.values())
         machine = self._unmounted[0] if self._unmounted else self._chance.choice(others)
         others.remove(machine)
-        if all(map(_has_role, others)):
+        if all(map(has_role, others)):
             faults = (self.wipe, self.wipe, self.unmount, self.lose_log, self.damage_meta)
             (self.mount if self._unmounted else self._chance.choice(faults))(machine)
 
@@ -111,7 +111,7 @@ class LostData:
         machine.start()
 
 
-def _has_role(machine: Machine) -> bool:
+def has_role(machine: Machine) -> bool:
     """Below level 4 a wiped member is refused only by those that have met it."""
     is_in = machine.is_in_cluster and machine.has_its_data and machine.tree.level >= Level.SAFETY
     return is_in and not machine.replica.lacks_role

@@ -7,20 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.damage import flip_byte
+from tests.zab_raft.damage import flip_byte, flip_text
 from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command, member
 from tests.zab_raft.replica.test_membership_changes import change
 from tests.zab_raft.replica.test_quorum_loss import lose_majority, recover, survivor
-from tests.zab_raft.replica.test_repair import refusal, waits_to_rejoin
+from tests.zab_raft.replica.test_repair import newest_segment, refusal, waits_to_rejoin
 from znoded.feature_level import Level
-from znoded.zab_raft.core.messages import LogEnd, Partner, VoteRequest
+from znoded.zab_raft.core.messages import Heartbeat, LogEnd, Partner, VoteRequest
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import RESTORE_CLUSTER, DirectoryError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import Standing, read_standing
 from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 
 def damage(stopped: TestMember) -> str:
@@ -135,6 +136,38 @@ def test_a_partner_counts_only_for_a_log_without_entries_of_a_later_term() -> No
     assert standing.partner(LogEnd(4, 50)) == standing.partner(LogEnd(5, 0)) == Partner(2, LogEnd(3, 7))
     assert standing.partner(LogEnd(5, 51)) is None
     assert Standing("cell", 9, (2, 3)).partner(LogEnd(0, 0)) is None
+
+
+def test_two_voters_go_on_when_damage_after_an_unfinished_election_hides_the_last_term(quick_path: Path) -> None:
+    cell = Cell(quick_path, members=2, level=Level.HEALING).start()
+    written = cell.write(1, 3)
+    cell.settle()
+    cell[2].kill()
+    cell.propose(1, 2)
+    cell.run(0.01)
+    cell[1].replica._running.step(VoteRequest(2, 1, cell[1].replica.term + 1, False, True, 0, 0, 0, 0))
+    cell[1].replica._turn()
+    cell.run(0.01)
+    cell[1].kill()
+    (cell[1].directory / "log" / NOTE_FILE).unlink(missing_ok=True)
+    flip_text(newest_segment(cell[1]), b"1 5 ")
+    refusal(cell[1])
+    assert cell[1].start().replica._startup.floor.term == cell[1].replica.term
+    cell[2].start()
+    cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
+
+
+def test_a_third_leader_ends_the_partnership_also_before_the_log_is_applied(quick_path: Path) -> None:
+    cell = Cell(quick_path, members=2, level=Level.HEALING).start()
+    cell.settle()
+    cell[2].kill()
+    damage(cell[2])
+    cell[1].kill()
+    cell[2].start()
+    assert read_standing(str(cell[2].directory), None).pair_term
+    cell[2].replica._running.step(Heartbeat(3, 2, 9, 0, 0))
+    cell[2].replica._turn()
+    assert not read_standing(str(cell[2].directory), None).pair_term
 
 
 def test_replaying_the_log_does_not_take_the_record_back(quick_path: Path) -> None:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
+from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd, Partner
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
@@ -22,6 +23,7 @@ from znoded.zab_raft.storage.directory import DataDirectory
 
 FILE_NAME = "standing"
 _HEAD = b"znoded standing\nformat 1\n"
+ALL_TERMS = 1 << 62
 
 _log = Logger()
 
@@ -30,7 +32,8 @@ class Standing(NamedTuple):
     """As of log index `at` of the cluster `cell`, the raft ids `other_voters` voted, apart from this member's own.
 
     With two voters, each stores whatever is committed. `pair_term` is the last term in which one of the two was seen to
-    lead, 0 if none; whatever other voters committed before is within `pair_committed`.
+    lead, 0 if none; whatever other voters committed before is within `pair_committed`. From feature level 5 on it is
+    `ALL_TERMS`: every version that opens the directory then records a third leader before it stores its entries.
     """
 
     cell: str
@@ -86,17 +89,21 @@ class StandingRecorder:
     def note(self, node: Node, leads: bool) -> None:
         """The configuration or the leadership may have changed. Raises OSError if a wrong record would stay."""
         stored, configuration = self._stored, node.configuration
-        if self._directory.meta.standalone or not configuration.members or (stored and node.applied_index < stored.at):
+        meta = self._directory.meta
+        if meta.standalone or not configuration.members or (stored and node.applied_index < stored.at):
+            if stored and stored.pair_term and node.leader not in (NOBODY, node.id, *stored.other_voters):
+                self._store(stored._replace(pair_term=0))
             return
+        pair_term = ALL_TERMS if meta.level >= Level.HEALING else node.term
         others = tuple(sorted(configuration.deciders - {node.id}))
-        standing = Standing(self._directory.meta.cell, node.applied_index, others)
+        standing = Standing(meta.cell, node.applied_index, others)
         if len(others) == 1 and node.id in configuration.voters and not configuration.joint:
             if leads or node.leader == others[0]:
-                standing = standing._replace(pair_term=node.term, pair_committed=node.committed_end)
+                standing = standing._replace(pair_term=pair_term, pair_committed=node.committed_end)
             elif stored and stored.other_voters == others and node.leader in (NOBODY, node.id):
                 if not stored.pair_term or node.role is not Role.LEADER or node.has_unapplied_change:
                     return
-                standing = stored._replace(pair_term=node.term)  # before the first entry of the term is stored
+                standing = stored._replace(pair_term=pair_term)  # before the first entry of the term is stored
         if not stored or (stored.other_voters, stored.pair_term) != (others, standing.pair_term):
             self._store(standing)
 

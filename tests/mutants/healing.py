@@ -1,0 +1,27 @@
+"""The rules by which a member without its data comes back."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+REPLACER = "replica/replacement.py"
+
+MUTANTS = [
+    Mutant("connected-member-is-evicted", REPLACER, " and not self._peers.is_in_contact(each)]", "]"),
+    Mutant("any-process-is-taken", REPLACER, " and found.incarnation == incarnation:", ":"),
+    Mutant("replacement-needs-no-quorum", REPLACER, " and keeps_quorum(configuration, synced, roster, roster)", ""),
+    Mutant("all-are-replaced-at-once", REPLACER, "if is_busy and", "if False and"),
+    Mutant("stuck-member-blocks-all", REPLACER, "_ticks_since_last += 1", "_ticks_since_last += 0"),
+    Mutant("crash-loop-has-no-backoff", REPLACER, "min(2 * elections,", "min(elections,"),
+    Mutant("old-meta-is-overwritten", "storage/directory.py", "if not self.has_old_files:", "if True:"),
+    Mutant("bindings-pile-up", "replica/state.py", " if not configuration.has_left(raft_id)}", "}"),
+    Mutant("given-up-cluster-is-joined", "peers/join.py", "connection.other.cell == self.table.given_up", "False"),
+    Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
+    Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
+]
+#: The simulator has to notice these.
+SIMULATED = [
+    Mutant("nobody-is-replaced", "replica/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
+    Mutant("excluded-member-stays-down", "replica/startup.py", "except Excluded as error", "except () as error"),
+    Mutant("old-files-are-deleted", "replica/rejoin.py", "shutil.move(source, target)", "os.remove(source)"),
+]
