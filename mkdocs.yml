@@ -70,6 +70,7 @@ nav:
       - runbooks.md
       - network-faults.md
       - disk-failures.md
+      - healing.md
       - disaster-recovery.md
   - Look it up:
       - command-line.md
