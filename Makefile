@@ -9,11 +9,13 @@ PYTHON ?= $(shell /usr/bin/python3 -c '$(IS_USABLE)' 2>/dev/null && echo /usr/bi
 # Where `make interop` installs programs that Debian does not have.
 TOOLS := .cache/tools
 HELM := .cache/helm
+NODE := tests/interop/clients/node
 KILLS ?= 200
 PAUSES ?= 50
 CUTS ?= 50
 PROXY_FAULTS ?= 100
 SEEDS ?= 1000
+# The campaigns (sim, replay, fencing, drill, crash) try new seeds each time. CI fixes this one.
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
 LOGS ?= 200
@@ -25,11 +27,18 @@ PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 1)) --dist=workst
 PYTEST = $(BIN)/python -m pytest $(PARALLEL)
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
+# Tests that only compute, on a simulated clock. They run last and at a low priority, so that CI can run others beside them.
+SIMULATED := tests/simulation tests/zab_raft/core
+NICE_PYTEST = nice $(PYTEST) --timeout=3600
+QUICK := tests/jute tests/tree tests/watches
 AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/migrate/test_data_dir.py
 
+# Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
-.PHONY: help run test oldest lint bench interop helm containers consumers migration crash drill partitions sim replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint bench interop tools helm minio newest-python containers consumers migration crash drill partitions sim replay fencing mutants model docs news dist hooks
 
 help: ## this list
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -37,9 +46,13 @@ help: ## this list
 run: $(VENV)/installed ## one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
+quick: $(VENV)/installed-test ## a part of `make test` that runs in memory, in about a minute
+	$(PYTEST) $(QUICK)
+
 test: $(VENV)/installed-test ## the tests that need nothing but Python
-	$(PYTEST) $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
-	$(PYTEST) $(COVERED:%=--ignore=tests/%)
+	$(PYTEST) $(COVERED:%=--ignore=tests/%) $(SIMULATED:%=--ignore=%)
+	$(NICE_PYTEST) $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
+	$(NICE_PYTEST) $(SIMULATED)
 
 oldest: $(BIN)/python ## a member, a cluster, the API and the recipes, from a wheel, with the oldest libraries that are declared
 	$(PYTHON) -m venv --clear $(VENV)-oldest
@@ -53,11 +66,23 @@ lint: $(VENV)/installed-lint ## types and style
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy --strict
 
-interop: $(VENV)/installed-interop helm ## foreign clients, those that are installed; see tests/interop/README.md
+interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## foreign clients, those that are installed; see tests/interop/README.md
+	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing
+
+# What the tests download beside Python packages.
+tools: helm minio $(NODE)/node_modules newest-python
+
+minio:
 	if command -v micromamba >/dev/null && ! [ -e $(TOOLS)/bin/minio ]; then \
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(TOOLS) --channel conda-forge minio-server; fi
-	if command -v npm >/dev/null; then npm ci --silent --prefix tests/interop/clients/node; fi
-	$(PYTEST) --dist=loadfile -m interop tests/interop tests/fencing
+
+$(NODE)/node_modules: $(NODE)/package-lock.json
+	if command -v npm >/dev/null; then npm ci --silent --prefix $(NODE) && touch $@; fi
+
+newest-python:
+	if command -v micromamba >/dev/null && ! [ -e $(NEWEST)/installed ]; then \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.14 pip && \
+		$(NEWEST)/bin/python -m pip install --quiet fastcrc lmdb && touch $(NEWEST)/installed; fi
 
 helm:
 	if command -v micromamba >/dev/null && ! [ -e $(HELM)/bin/helm ]; then \
@@ -72,10 +97,10 @@ migration: $(VENV)/installed-interop ## znoded migrate run with TLS, kills and f
 
 crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 says how often the server is killed
 	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
-	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS)
+	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
 drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100
-	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS)
+	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) --seed $(FIRST_SEED)
 
 partitions: $(VENV)/installed-test ## packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
 	$(BIN)/python -m tests.partitions $(SCENARIOS)
@@ -86,11 +111,9 @@ sim: $(VENV)/installed-test ## simulated cells under trouble, cores and whole me
 	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m pytest -m slow tests/simulation
+	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
-replay: $(VENV)/installed-test ## LOGS=200 generated logs give one state in all processes; with micromamba, on the newest Python too
-	if command -v micromamba >/dev/null && ! [ -e $(NEWEST)/installed ]; then \
-		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.14 pip && \
-		$(NEWEST)/bin/python -m pip install --quiet fastcrc lmdb && touch $(NEWEST)/installed; fi
+replay: $(VENV)/installed-test newest-python ## LOGS=200 generated logs give one state in all processes; with micromamba, on the newest Python too
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
 
 fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills and cuts: SEEDS=1000 simulated, ROUNDS=100 real

@@ -17,7 +17,15 @@ from hypothesis import HealthCheck, settings
 from tests.server_process import ServerProcess
 
 # A busy machine is no failure: time is not judged, and what fails prints how to repeat it.
-settings.register_profile("znoded", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow])
+# The examples follow from `--hypothesis-seed`, fixed in pyproject.toml; `derandomize` would hash the source.
+settings.register_profile(
+    "znoded",
+    deadline=None,
+    print_blob=True,
+    derandomize=False,
+    database=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("znoded")
 
 # A shell's background job ignores SIGINT, and so would every process that a test starts and interrupts.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import random
 import tempfile
 import time
 from pathlib import Path
@@ -25,6 +26,7 @@ def main() -> None:
     began_s = time.monotonic()
     if options.seeds:
         first, how_many = options.seeds
+        random.seed(first)  # for the order of the faults in the rounds
         counts = run_seeds(first, how_many)
         print(f"{how_many} seeds from {first}: {told(counts)}; {time.monotonic() - began_s:.0f} s")
     if options.rounds:

@@ -9,7 +9,6 @@ import pytest
 from tests.fencing.model import Model
 from tests.fencing.resources import GuardedNumber, Violation
 from tests.fencing.seeds import run_seeds
-from tests.support.seeds import first_fresh_seed
 from znoded.fencing import InProcessGuard
 from znoded.recipes.tenure import Tenure
 
@@ -21,10 +20,6 @@ def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -
     assert counts["lost by plain locks"] > 0, "the test would not see what fencing prevents"
     assert counts["rejected"] > 0
     assert counts["accepted"] > counts["rejected"]
-
-
-def test_fresh_seeds() -> None:
-    run_seeds(first_fresh_seed(), 3)
 
 
 def test_the_same_seed_is_the_same_run() -> None:

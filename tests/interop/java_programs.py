@@ -11,6 +11,8 @@ from tests.interop.programs import build
 JARS_VARIABLE = "ZNODED_ZOOKEEPER_JARS"
 DEBIAN_JARS = Path("/usr/share/java")
 SHARED_SOURCES = Path(__file__).parent / "java"
+#: The programs are too short to gain from the optimizing compiler or a concurrent collector.
+QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
 # Debian's ZooKeeper 3.8 and Curator 5.4, and what they need that zookeeper.jar's manifest does not name.
 DEBIAN_PARTS = (
@@ -47,5 +49,8 @@ def compile_java(parts: Parts, libraries: str, sources: Path, directory: Path) -
     """Compile a folder of sources and the shared ones into `directory`; return the command that runs a class of it."""
     compiler = parts.program("javac", "default-jdk-headless")
     files = [str(file) for folder in (SHARED_SOURCES, sources) for file in sorted(folder.glob("*.java"))]
-    build([compiler, "-nowarn", "-d", str(directory), "-cp", libraries, *files], directory)
-    return [parts.program("java", "default-jre-headless"), "-Xmx256m", "-cp", f"{directory}:{libraries}"]
+    build(
+        [compiler, *(f"-J{flag}" for flag in QUICK_JVM), "-nowarn", "-d", str(directory), "-cp", libraries, *files],
+        directory,
+    )
+    return [parts.program("java", "default-jre-headless"), "-Xmx256m", *QUICK_JVM, "-cp", f"{directory}:{libraries}"]

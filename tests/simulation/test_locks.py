@@ -9,7 +9,6 @@ import pytest
 
 from tests.fencing.resources import Violation as ResourceViolation
 from tests.simulation import locks
-from tests.support.seeds import first_fresh_seed
 from tests.zab_raft.core.history import Violation
 from znoded.fencing import InProcessGuard
 from znoded.recipes.tenure import Tenure
@@ -29,10 +28,6 @@ def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -
 @pytest.mark.parametrize("seed", FAILED_SEEDS)
 def test_seeds_that_failed_once(seed: int) -> None:
     locks.run(seed)
-
-
-def test_fresh_seeds() -> None:
-    locks.run_seeds(first_fresh_seed(), 3)
 
 
 def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:

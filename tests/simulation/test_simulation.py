@@ -14,12 +14,10 @@ from twisted.logger import capturedLogs
 from tests.simulation.laws import simulated
 from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import Simulation, run
-from tests.support.seeds import first_fresh_seed
 from tests.zab_raft.core.history import Violation
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
-FRESH_SEEDS = int(os.environ.get("ZNODED_FRESH_SEEDS", "40"))
-#: Seeds that ever found something; they are run for ever.
+#: Seeds that ever found something, in `make sim` or here; they are run for ever.
 FAILED_ONCE = [int(line) for line in (Path(__file__).parent / "failed_seeds.txt").read_text().split()]
 BEFORE_PROXIES = 18
 
@@ -27,13 +25,6 @@ BEFORE_PROXIES = 18
 @pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
 def test_x4_x6_x7_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
     run(seed)
-
-
-def test_no_fresh_seed_finds_anything() -> None:
-    """The violation names the seed; put it into `failed_seeds.txt` once it is understood."""
-    first = first_fresh_seed()
-    for seed in range(first, first + FRESH_SEEDS):
-        run(seed)
 
 
 def test_the_seeds_try_what_they_are_meant_to_try() -> None:

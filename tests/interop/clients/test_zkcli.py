@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.conftest import Parts
-from tests.interop.java_programs import JARS_VARIABLE, VARIANTS, class_path
+from tests.interop.java_programs import JARS_VARIABLE, QUICK_JVM, VARIANTS, class_path
 from tests.interop.member import SUPER_PASSWORD, member
 
 SCRIPT_TIMEOUT_S = 120
@@ -58,7 +58,7 @@ def shell_command(parts: Parts, variant: str) -> list[str]:
         return [parts.program("zkCli.sh", "zookeeper", also_in=[DEBIAN_SCRIPT_FOLDER])]
     jars = class_path(parts, variant)
     parts.file(f"{jars[:-2]}/jline-*.jar", f"jline into the folder of {JARS_VARIABLE}")
-    return [parts.program("java", "default-jre-headless"), "-cp", jars, MAIN_CLASS]
+    return [parts.program("java", "default-jre-headless"), *QUICK_JVM, "-cp", jars, MAIN_CLASS]
 
 
 @pytest.fixture(scope="module", params=VARIANTS)
