@@ -14,6 +14,9 @@ KILLS ?= 200
 PAUSES ?= 50
 CUTS ?= 50
 PROXY_FAULTS ?= 100
+WIPES ?= 20
+SLOW_DISKS ?= 20
+DISK_PAUSES ?= 10
 SEEDS ?= 1000
 # The campaigns (sim, replay, fencing, drill, crash) try new seeds each time. CI fixes this one.
 FIRST_SEED ?= $(shell date +%s)
@@ -99,8 +102,9 @@ crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 s
 	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
-drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100
-	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) --seed $(FIRST_SEED)
+drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
+	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
+		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
 
 partitions: $(VENV)/installed-test ## packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
 	$(BIN)/python -m tests.partitions $(SCENARIOS)

@@ -2,6 +2,8 @@
 
     python -m tests.cell_drill --kills 200 --pauses 50 --cuts 50     what happens to leaders
     python -m tests.cell_drill --proxy-faults 100                    proxies die, pause, lag, are cut off and drain
+    python -m tests.cell_drill --wipes 20                            members lose their data, and come back unaided
+    python -m tests.cell_drill --slow-disks 20 --disk-pauses 10      fsyncs are slow, or do not return; needs gcc
     python -m tests.cell_drill --membership 5                        members join and leave, so many times around
     python -m tests.cell_drill --catch-up 1000000                    a member comes back, or anew, to so many znodes
 
@@ -22,6 +24,8 @@ from itertools import cycle, islice
 from pathlib import Path
 
 from tests.cell_drill.catch_up import drill_catch_up
+from tests.cell_drill.disk_faults import DISK_PAUSES, SLOW_DISKS, WIPES
+from tests.cell_drill.faults import chance
 from tests.cell_drill.leaders import drill_leaders
 from tests.cell_drill.membership import drill_membership
 from tests.cell_drill.proxy_faults import PROXY_FAULTS
@@ -33,17 +37,27 @@ def main() -> None:
     parser.add_argument("--pauses", type=int, default=0, help="how often the leader is stopped for 5 s")
     parser.add_argument("--cuts", type=int, default=0, help="how often the leader is cut off from the others")
     parser.add_argument("--proxy-faults", type=int, default=0, help="how many faults hit a proxy, each kind in turn")
+    parser.add_argument("--wipes", type=int, default=0, help="how often the leader or a follower loses its data")
+    parser.add_argument("--slow-disks", type=int, default=0, help="how often fsyncs are slow, at one member or all")
+    parser.add_argument("--disk-pauses", type=int, default=0, help="how often the disks of a majority pause for 25 s")
     parser.add_argument("--membership", type=int, default=0, help="how often members join and leave, all around")
     parser.add_argument("--catch-up", type=int, default=0, metavar="ZNODES", help="how much a wiped member has to get")
     parser.add_argument("--base-port", type=int, default=26_000, help="the drill takes some of the 500 ports from here")
-    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the order of faults")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the faults and their order")
     arguments = parser.parse_args()
     random.seed(arguments.seed)
+    chance.seed(arguments.seed)
     print(f"seed {arguments.seed}", flush=True)
     directory = Path(tempfile.mkdtemp(prefix="cell-drill-"))
     try:
         faults = {"kill": arguments.kills, "pause": arguments.pauses, "cut": arguments.cuts}
-        faults |= Counter(islice(cycle(PROXY_FAULTS), arguments.proxy_faults))
+        for kinds, count in (
+            (PROXY_FAULTS, arguments.proxy_faults),
+            (WIPES, arguments.wipes),
+            (SLOW_DISKS, arguments.slow_disks),
+            (DISK_PAUSES, arguments.disk_pauses),
+        ):
+            faults |= Counter(islice(cycle(kinds), count))
         if any(faults.values()):
             asyncio.run(drill_leaders(directory / "leaders", arguments.base_port, faults))
         if arguments.membership:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.cell_drill.cell import DrillCell, Member
 from tests.cell_drill.client import Client
-from tests.cell_drill.operator import Operator
+from tests.cell_drill.operator import Operator, settled
 from tests.cell_drill.probe import Probe, Reads
 from tests.support.codec import (
     CREATE,
@@ -50,7 +50,7 @@ async def drill_catch_up(directory: Path, base_port: int, znodes: int) -> None:
         await operator.start()
         await writer.start()
         await writer.insist(CREATE, create_body(COUNTER, b""))
-        reads = await _by_log(cell, operator, writer)
+        reads = await _by_log(cell, writer)
         took_s, more_reads = await _by_snapshot(cell, operator, writer, znodes)
         await writer.stop()
         await operator.stop()
@@ -59,7 +59,7 @@ async def drill_catch_up(directory: Path, base_port: int, znodes: int) -> None:
     assert took_s < WIPED_WITHIN_S, f"a wiped member took {took_s:.0f} s, and may take {WIPED_WITHIN_S:.0f} s"
 
 
-async def _by_log(cell: DrillCell, operator: Operator, writer: Client) -> list[Reads]:
+async def _by_log(cell: DrillCell, writer: Client) -> list[Reads]:
     """A member is dead for so long that it misses many writes."""
     member = await _follower(cell)
     await asyncio.to_thread(member.kill)
@@ -69,7 +69,7 @@ async def _by_log(cell: DrillCell, operator: Operator, writer: Client) -> list[R
 
     async def come_back() -> None:
         member.launch()
-        await _caught_up(cell, operator, member)
+        await _caught_up(cell, member)
 
     took_s, reads = await _measured(cell, member, writer, come_back)
     print(f"member {member.number} caught up by log in {took_s:.1f} s; {_told(reads)}", flush=True)
@@ -90,7 +90,7 @@ async def _by_snapshot(cell: DrillCell, operator: Operator, writer: Client, znod
     async def come_anew() -> None:
         await operator.change(joining=[member])
         member.launch()
-        await _caught_up(cell, operator, member)
+        await _caught_up(cell, member)
 
     took_s, reads = await _measured(cell, member, writer, come_anew)
     print(f"{znodes} znodes reached the wiped member {member.number} in {took_s:.1f} s; {_told(reads)}", flush=True)
@@ -111,9 +111,9 @@ async def _measured(
     return took_s, [await asyncio.to_thread(probe.end) for probe in probes]
 
 
-async def _caught_up(cell: DrillCell, operator: Operator, member: Member) -> None:
+async def _caught_up(cell: DrillCell, member: Member) -> None:
     """All vote, and `member` answers a linearizable read: it has all that was written before."""
-    await operator.settled(cell.members.values(), CAUGHT_UP_PATIENCE_S)
+    await settled(cell, cell.members.values(), CAUGHT_UP_PATIENCE_S)
     reader = Client("reader", [member.port], patience_s=CAUGHT_UP_PATIENCE_S)
     await reader.start()
     await reader.insist(GET_DATA, path_body(COUNTER))

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Collection
 from pathlib import Path
 
+from tests.cell_drill.disk import Disk, build_library
 from tests.proxy_process import ProxyProcess
 from tests.server_process import ServerProcess
 from znoded.testing.network import Network
@@ -50,7 +51,16 @@ class Proxy(ProxyProcess):
 class Member(ServerProcess):
     """One member. Others reach it at `peer_port`, which leads to where it listens unless the network is cut."""
 
-    def __init__(self, directory: Path, number: int, base_port: int, extra_toml: str, is_cuttable: bool) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        number: int,
+        base_port: int,
+        extra_toml: str,
+        is_cuttable: bool,
+        disk_library: Path | None,
+    ) -> None:
+        self.disk = Disk(directory, disk_library) if disk_library else None
         self.number = number
         self.listen_port = base_port + 200 + number
         self.peer_port = base_port + 300 + number if is_cuttable else self.listen_port
@@ -72,6 +82,9 @@ class Member(ServerProcess):
         ]
         self._config_path.write_text(self._toml + "".join(tables))
 
+    def _environment(self) -> dict[str, str]:
+        return super()._environment() | (self.disk.environment if self.disk else {})
+
     def wipe(self) -> None:
         """Lose the disk."""
         shutil.rmtree(self.data_dir, ignore_errors=True)
@@ -81,7 +94,7 @@ class DrillCell:
     """`size` members that begin as a cell of `founders`. To be used as an asynchronous context manager.
 
     `extra_toml` goes on in their table `[cell]`. What cannot be cut has no relays between its members. Each of
-    the `proxies` may follow any member, or an earlier proxy.
+    the `proxies` may follow any member, or an earlier proxy. With `has_disk_faults`, each member has a `disk`.
     """
 
     def __init__(
@@ -93,10 +106,12 @@ class DrillCell:
         extra_toml: str = "",
         is_cuttable: bool = True,
         proxies: int = 0,
+        has_disk_faults: bool = False,
     ) -> None:
+        disk_library = build_library(directory) if has_disk_faults else None
         numbers = range(1, size + 1)
         self.members = {
-            number: Member(directory / f"member-{number}", number, base_port, extra_toml, is_cuttable)
+            number: Member(directory / f"member-{number}", number, base_port, extra_toml, is_cuttable, disk_library)
             for number in numbers
         }
         self.proxies: dict[int, Proxy] = {}

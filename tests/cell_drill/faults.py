@@ -14,6 +14,8 @@ DOWN_S = (0.3, 2.0)
 PAUSED_S = 5.0
 CUT_S = (1.0, 4.0)
 LOOK_INTERVAL_S = 0.02
+#: For the faults alone, so that a seed gives the same ones however the clients are scheduled.
+chance = random.Random()
 Fault = Callable[[DrillCell], Awaitable[str]]
 """Does it, undoes it, and tells what it was."""
 
@@ -22,7 +24,7 @@ async def kill(cell: DrillCell) -> str:
     """SIGKILL, and a start a moment later."""
     leader = await cell.leader()
     await asyncio.to_thread(leader.kill)
-    down_s = random.uniform(*DOWN_S)
+    down_s = chance.uniform(*DOWN_S)
     await asyncio.sleep(down_s)
     leader.launch()
     await asyncio.to_thread(leader.wait_until_it_serves)
@@ -42,12 +44,12 @@ async def cut(cell: DrillCell) -> str:
     """The leader is cut off from the other members: both ways or one, with or without anybody being told."""
     leader = await cell.leader()
     others = [number for number in cell.members if number != leader.number]
-    ways = random.choice(("both ways", "outwards", "inwards"))
-    how = random.choice(list(Cut))
+    ways = chance.choice(("both ways", "outwards", "inwards"))
+    how = chance.choice(list(Cut))
     outwards = [(leader.number, other) for other in others] if ways != "inwards" else []
     inwards = [(other, leader.number) for other in others] if ways != "outwards" else []
     cell.network.cut(outwards + inwards, how)
-    cut_s = random.uniform(*CUT_S)
+    cut_s = chance.uniform(*CUT_S)
     succession, _ = await asyncio.gather(_succession(cell, others, cut_s), asyncio.sleep(cut_s))
     cell.network.heal()
     return f"member {leader.number} cut off {ways} for {cut_s:.1f} s, {how.value}, {succession}"

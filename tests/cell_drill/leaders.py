@@ -1,8 +1,7 @@
-"""The drill in which leaders and proxies are killed, paused and cut off, in any order."""
+"""The drill in which leaders and proxies are killed, paused and cut off, and disks fail, in any order."""
 
 from __future__ import annotations
 
-import random
 import time
 from collections import defaultdict
 from collections.abc import Mapping
@@ -10,26 +9,31 @@ from functools import partial
 from pathlib import Path
 
 from tests.cell_drill.cell import DrillCell
-from tests.cell_drill.faults import Fault, cut, kill, pause
+from tests.cell_drill.disk_faults import DISK_PAUSE_S, DISK_PAUSES, SLOW_DISKS, WIPES
+from tests.cell_drill.faults import Fault, chance, cut, kill, pause
 from tests.cell_drill.gaps import told
 from tests.cell_drill.load import Load, Result
 from tests.cell_drill.proxy_faults import PROXY_FAULTS
 
-FAULTS: dict[str, Fault] = {"kill": kill, "pause": pause, "cut": cut, **PROXY_FAULTS}
+FAULTS: dict[str, Fault] = {"kill": kill, "pause": pause, "cut": cut}
+FAULTS |= PROXY_FAULTS | WIPES | SLOW_DISKS | DISK_PAUSES
 PROXIES = 2
 
 
 async def drill_leaders(directory: Path, base_port: int, times: Mapping[str, int]) -> None:
     """Each fault so many times, on a cell of three with two proxies. Raises AssertionError when the cell fails."""
     names = [name for name, count in times.items() for _ in range(count)]
-    random.shuffle(names)
+    chance.shuffle(names)
     results: dict[str, list[Result]] = defaultdict(list)
     began_s = time.monotonic()
-    async with DrillCell(directory, base_port, proxies=PROXIES) as cell:
+    has_disk_faults = any(name in SLOW_DISKS or name in DISK_PAUSES for name in names)
+    async with DrillCell(directory, base_port, proxies=PROXIES, has_disk_faults=has_disk_faults) as cell:
         load = Load(cell.ports)
         await load.start()
         for number, name in enumerate(names, 1):
             what, result = await load.round(cell, partial(FAULTS[name], cell))
+            if name in DISK_PAUSES:
+                assert result.longest_gap_s > DISK_PAUSE_S / 2, f"{what}, and writes were acknowledged meanwhile"
             results[name].append(result)
             print(f"{number}/{len(names)} {what}: {told_round(result)}", flush=True)
         await load.stop()

@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.cell_drill.cell import DrillCell, Member
 from tests.cell_drill.leaders import told_round
 from tests.cell_drill.load import Load
-from tests.cell_drill.operator import Operator
+from tests.cell_drill.operator import Operator, settled
 
 REFUSED_WITHIN_S = 15.0
 DOWN_S = 0.5
@@ -66,7 +66,7 @@ class Changes:
         leaving = random.sample(self._members, count)
         self._members = [member for member in self._members if member not in leaving]
         await self._operator.change(leaving=leaving)
-        await self._operator.settled(self._members)
+        await settled(self._cell, self._members)
         for member in leaving:
             await asyncio.to_thread(member.kill)
             if not keep_disks:
@@ -92,7 +92,7 @@ class Changes:
         await asyncio.sleep(DOWN_S)
         member.launch()
         await self._cell.all_serve()
-        await self._operator.settled(self._members)
+        await settled(self._cell, self._members)
 
     async def come_back_with_old_disk(self) -> None:
         """A member that was removed is kept out, and rejoins with its old disk when its number is added again."""
@@ -108,7 +108,7 @@ class Changes:
         await self._operator.change(joining=joining)
         if not is_started_first:
             self._launch(joining)
-        await self._operator.settled(self._members)
+        await settled(self._cell, self._members)
         await self._cell.all_serve()
 
     def _launch(self, joining: Collection[Member]) -> None:

@@ -21,7 +21,6 @@ class Operator:
     """The superuser of a cell."""
 
     def __init__(self, cell: DrillCell) -> None:
-        self._cell = cell
         self._client = Client("operator", cell.ports)
         authenticate(self._client, SUPER_CREDENTIAL)
 
@@ -41,17 +40,19 @@ class Operator:
                     raise AssertionError(f"reconfig -add {lines!r} -remove {numbers!r} was refused with {error}")
                 await asyncio.sleep(RETRY_S)
 
-    async def settled(self, members: Iterable[Member], patience_s: float = PATIENCE_S) -> None:
-        """Return once exactly these are members, all vote, and nothing is missing."""
-        wanted = sorted(member.number for member in members)
-        told: Any = None
-        try:
-            async with asyncio.timeout(patience_s):
-                while not _is_settled(told, wanted):
-                    await asyncio.sleep(RETRY_S)
-                    told = await asyncio.to_thread(ask_members, await self._cell.leader())
-        except TimeoutError:
-            raise AssertionError(f"{wanted} are not settled within {patience_s:.0f} s: {told}") from None
+
+async def settled(cell: DrillCell, members: Iterable[Member], patience_s: float = PATIENCE_S) -> dict[int, Any]:
+    """Wait until exactly these are members, all vote, and nothing is missing. Returns the leader's row for each."""
+    wanted = sorted(member.number for member in members)
+    told: Any = None
+    try:
+        async with asyncio.timeout(patience_s):
+            while not _is_settled(told, wanted):
+                await asyncio.sleep(RETRY_S)
+                told = await asyncio.to_thread(ask_members, await cell.leader())
+    except TimeoutError:
+        raise AssertionError(f"{wanted} are not settled within {patience_s:.0f} s: {told}") from None
+    return {each["number"]: each for each in told["members"]}
 
 
 def ask_members(member: Member) -> Any:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import signal
 
 from tests.cell_drill.cell import DrillCell, Proxy
-from tests.cell_drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault
+from tests.cell_drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault, chance
 from znoded.testing.network import Cut
 
 SLOW_S = 3.0
@@ -15,14 +14,14 @@ DELAYS_S = (0.05, 0.15, 0.5, 1.0)
 
 
 def _some(cell: DrillCell) -> Proxy:
-    return random.choice(list(cell.proxies.values()))
+    return chance.choice(list(cell.proxies.values()))
 
 
 async def kill(cell: DrillCell) -> str:
     """SIGKILL, and a start a moment later."""
     proxy = _some(cell)
     await asyncio.to_thread(proxy.kill)
-    down_s = random.uniform(*DOWN_S)
+    down_s = chance.uniform(*DOWN_S)
     await asyncio.sleep(down_s)
     await asyncio.to_thread(proxy.start)
     return f"proxy {proxy.number} killed, down for {down_s:.1f} s"
@@ -39,8 +38,8 @@ async def pause(cell: DrillCell) -> str:
 
 async def slow_down(cell: DrillCell) -> str:
     """The network to all its upstreams is slow, in one direction or both."""
-    proxy, delay_s = _some(cell), random.choice(DELAYS_S)
-    ways = random.choice(("both ways", "upwards", "downwards"))
+    proxy, delay_s = _some(cell), chance.choice(DELAYS_S)
+    ways = chance.choice(("both ways", "upwards", "downwards"))
     upwards = [(proxy.number, each) for each in proxy.relay_ports] if ways != "downwards" else []
     downwards = [(each, proxy.number) for each in proxy.relay_ports] if ways != "upwards" else []
     cell.network.slow_down(upwards + downwards, delay_s)
@@ -51,10 +50,10 @@ async def slow_down(cell: DrillCell) -> str:
 
 async def cut(cell: DrillCell) -> str:
     """It is cut off from all its upstreams, or from all but one, with or without being told."""
-    proxy, how = _some(cell), random.choice(list(Cut))
-    upstreams = sorted(random.sample(list(proxy.relay_ports), len(proxy.relay_ports) - random.randrange(2)))
+    proxy, how = _some(cell), chance.choice(list(Cut))
+    upstreams = sorted(chance.sample(list(proxy.relay_ports), len(proxy.relay_ports) - chance.randrange(2)))
     cell.network.cut([(proxy.number, each) for each in upstreams], how)
-    cut_s = random.uniform(*CUT_S)
+    cut_s = chance.uniform(*CUT_S)
     await asyncio.sleep(cut_s)
     cell.network.heal()
     return f"proxy {proxy.number} cut off from {upstreams} for {cut_s:.1f} s, {how.value}"

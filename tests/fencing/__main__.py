@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import random
 import tempfile
 import time
 from pathlib import Path
 
+from tests.cell_drill.faults import chance
 from tests.fencing.drill import run_drill
 from tests.fencing.seeds import run_seeds
 
@@ -26,7 +26,7 @@ def main() -> None:
     began_s = time.monotonic()
     if options.seeds:
         first, how_many = options.seeds
-        random.seed(first)  # for the order of the faults in the rounds
+        chance.seed(first)  # for the faults of the rounds
         counts = run_seeds(first, how_many)
         print(f"{how_many} seeds from {first}: {told(counts)}; {time.monotonic() - began_s:.0f} s")
     if options.rounds:

@@ -113,7 +113,7 @@ class Drill:
     def _order(self) -> list[str]:
         """Every second one a pause, which is what fencing is for."""
         others = ["kill", "leader", "cut"]
-        random.shuffle(others)
+        faults.chance.shuffle(others)
         return [name for round_ in range(1000) for name in ("pause", others[round_ % 3])]
 
     async def _calm(self) -> None:
