@@ -15,7 +15,12 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 
 from tests.mutants.mutant import Mutant
 from tests.mutants.targets import CORE, ROOMS, ROOT, Room
@@ -28,37 +33,59 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Take out each guard: the tests have to notice.")
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--simulate", metavar="SEEDS", help="those of the core, by its simulator alone")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="so many mutants at a time")
     arguments = parser.parse_args()
     simulate = ["tests.zab_raft.core.simulation", "--stop", "--seeds", "0", arguments.simulate]
     tried = living = 0
-    for room in [CORE] if arguments.simulate else ROOMS:
-        chosen = [mutant for mutant in room.mutants if not arguments.names or mutant.name in arguments.names]
-        if chosen:
-            tried += len(chosen)
-            living += count_living(room, chosen, simulate if arguments.simulate else [*PYTEST, *room.tests])
+    with ExitStack() as stack:
+        copies: SimpleQueue[Path] = SimpleQueue()
+        for _ in range(arguments.jobs):
+            copies.put(copy_code(Path(stack.enter_context(tempfile.TemporaryDirectory()))))
+        pool = ThreadPoolExecutor(arguments.jobs)
+        stack.callback(pool.shutdown, cancel_futures=True)
+        for room in [CORE] if arguments.simulate else ROOMS:
+            chosen = [mutant for mutant in room.mutants if not arguments.names or mutant.name in arguments.names]
+            if not chosen:
+                continue
+            module = simulate if arguments.simulate else [*PYTEST, *room.tests]
+            with borrowed(copies) as copy:
+                if failed := failure(copy, module):
+                    sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
+            for mutant, killer in zip(chosen, pool.map(partial(killer_of, copies, room, module), chosen), strict=True):
+                tried += 1
+                living += not killer
+                print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
     print(f"{living} of {tried} live")
     sys.exit(bool(living or not tried))
 
 
-def count_living(room: Room, mutants: list[Mutant], module: list[str]) -> int:
-    """Run the module on each mutant, and say what became of it."""
-    living = 0
-    with tempfile.TemporaryDirectory() as name:
-        copy = Path(name)
-        for package in ("znoded", "tests"):
-            shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__", "interop"))
-        shutil.copy(ROOT / "pyproject.toml", copy)
-        if failed := failure(copy, module):
-            sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
-        for mutant in mutants:
-            path = copy / room.folder / mutant.file
-            source = path.read_text()
-            rewrite(path, mutant.made_of(source))
-            killer = failure(copy, module)
+def copy_code(copy: Path) -> Path:
+    for package in ("znoded", "tests"):
+        shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__", "interop"))
+    shutil.copy(ROOT / "pyproject.toml", copy)
+    return copy
+
+
+@contextmanager
+def borrowed(copies: SimpleQueue[Path]) -> Iterator[Path]:
+    """A copy of the code that no other thread uses."""
+    copy = copies.get()
+    try:
+        yield copy
+    finally:
+        copies.put(copy)
+
+
+def killer_of(copies: SimpleQueue[Path], room: Room, module: list[str], mutant: Mutant) -> str:
+    """What fails when the module is run on the mutant; empty if nothing does."""
+    with borrowed(copies) as copy:
+        path = copy / room.folder / mutant.file
+        source = path.read_text()
+        rewrite(path, mutant.made_of(source))
+        try:
+            return failure(copy, module)
+        finally:
             rewrite(path, source)
-            living += not killer
-            print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
-    return living
 
 
 def rewrite(path: Path, source: str) -> None:
