@@ -16,7 +16,7 @@ import pytest
 from tests.server_process import ROOT
 from znoded.feature_level import CURRENT
 
-COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84"}
+COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0"}
 INSTALL_TIMEOUT_S = 600
 
 

@@ -24,6 +24,7 @@ from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import Release
+from znoded.feature_level import CURRENT
 from znoded.zab_raft.storage.directory import read_meta
 
 pytestmark = pytest.mark.slow
@@ -228,8 +229,15 @@ class Writer(threading.Thread):
 
 @pytest.mark.parametrize(
     ("release", "leader_first"),
-    [("0.1", False), ("0.1", True), ("0.2", True), ("0.3", False)],
-    ids=["0.1 leader last", "0.1 leader first", "0.2 leader first", "0.3 leader last"],
+    [("0.1", False), ("0.1", True), ("0.2", True), ("0.3", False), ("0.4", False), ("0.4", True)],
+    ids=[
+        "0.1 leader last",
+        "0.1 leader first",
+        "0.2 leader first",
+        "0.3 leader last",
+        "0.4 leader last",
+        "0.4 leader first",
+    ],
     indirect=["release"],
 )
 def test_rolling_upgrade_under_writes(
@@ -253,7 +261,9 @@ def test_rolling_upgrade_under_writes(
         first.start()
         for member in (first, *others):
             writer.wait_for_more()
+            assert CURRENT not in levels(old_cluster)
             page.run("A cluster", member)
+        wait_until(lambda: levels(old_cluster) == {CURRENT})
         writer.wait_for_more()
         writer.finish()
 
@@ -268,6 +278,10 @@ def test_rolling_upgrade_under_writes(
         stored.check(old_cluster.addresses, api_port)
         check_session_goes_on(client, stored)
     check_incarnations_are_recorded(old_cluster)
+
+
+def levels(cluster: CellProcesses) -> set[int]:
+    return {read_meta(str(member.data_dir)).level for member in cluster}
 
 
 def check_incarnations_are_recorded(cluster: CellProcesses) -> None:
