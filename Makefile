@@ -30,10 +30,12 @@ PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 1)) --dist=workst
 PYTEST = $(BIN)/python -m pytest $(PARALLEL)
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
-# Tests that only compute, on a simulated clock. They run last and at a low priority, so that CI can run others beside them.
+# Tests that only compute, on a simulated clock. They and COVERED run last and under nice: .ci/run waits for that word
+# in the output, and then starts other steps beside them.
 SIMULATED := tests/simulation tests/zab_raft/core
 NICE_PYTEST = nice $(PYTEST) --timeout=3600
-QUICK := tests/jute tests/tree tests/watches
+QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/simulation/test_scenarios.py \
+	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
 AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/migrate/test_data_dir.py
 
