@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import random
 from pathlib import Path
 
 import pytest
 
 from tests.crash.kill_under_load import run
 
-#: `make crash KILLS=N` kills as often as is wanted.
+#: `make crash KILLS=N` kills as often as is wanted, with a new seed.
 ROUNDS = 20
 
 
 @pytest.mark.crash
 def test_nothing_acknowledged_is_lost_by_kills_under_load(tmp_path: Path) -> None:
-    assert run(tmp_path, rounds=ROUNDS, seed=random.randrange(10**6)) > 0
+    assert run(tmp_path, rounds=ROUNDS, seed=0) > 0
