@@ -38,8 +38,8 @@ MUTANTS = [
     Mutant(
         "pre-vote-answers-count-as-votes",
         "raft.py",
-        "if self.tally is None or response.pre_vote != self.tally.pre_vote:",
-        "if self.tally is None:",
+        "if response.pre_vote == self.tally.pre_vote:",
+        "if True:",
     ),
     Mutant(
         "matching-entries-are-cut",
@@ -319,9 +319,20 @@ MUTANTS = [
     Mutant(
         "a-candidate-waits-from-before-it-asked",
         "raft.py",
-        "            self._election_elapsed = 0  # the others are asked only now\n",
-        "",
+        "            self._term_stored()\n",
+        "            pass\n",
     ),
+    Mutant("late-vote-is-lost", "raft.py", "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
+    Mutant("one-late-vote-elects", "raft.py", "if election.result(self.configuration) is VoteResult.WON:", "if True:"),
+    Mutant(
+        "pre-vote-is-granted-behind-a-vote",
+        "raft.py",
+        "if request.pre_vote and self.vote != NOBODY and self._durable_term != self.term:",
+        "if False:",
+    ),
+    Mutant("elections-do-not-back-off", "pace.py", "LATENCIES * min(before, ticks, self._max_ticks)", "0"),
+    Mutant("back-off-never-ends", "pace.py", "self._latency_ticks // 2", "self._latency_ticks"),
+    Mutant("new-leader-gives-no-time", "leadership.py", "= -raft.pace.slack_ticks", "= 0"),
     Mutant(
         "no-pre-vote",
         "raft.py",

@@ -35,6 +35,7 @@ from znoded.zab_raft.core.messages import (
     changes_among,
 )
 from znoded.zab_raft.core.options import Options
+from znoded.zab_raft.core.pace import Pace
 from znoded.zab_raft.core.quorum import VoteResult
 from znoded.zab_raft.core.read_queue import ForwardedReads, Read
 from znoded.zab_raft.core.stored import StoredLog
@@ -83,11 +84,15 @@ class Raft:
         self.messages_after_sync: list[Message] = []
         self.confirmed_reads: list[tuple[int, int]] = []
         self.failed_reads: list[int] = []
+        self.pace = Pace(options.election_ticks)
+        #: The highest index at which a leader has confirmed a read of this member.
+        self.confirmed_index = 0
         self._random_below = random_below
         self._forwarded = ForwardedReads(random_below(REQUEST_IDS), options.reads)
         self._acknowledged_index = 0  # to the present leader
         self._election_elapsed = 0
         self._request_elapsed = 0
+        self._storing_term_ticks = 0
         self._draw_timeout()
         self.configuration.check()
         self.log.check_changes()
@@ -136,6 +141,9 @@ class Raft:
 
     def tick(self) -> None:
         """A tick of time passed."""
+        self._storing_term_ticks += self._durable_term != self.term
+        if self.leader != NOBODY:
+            self.pace.tick(self.log.committed, self.log.last_index)
         if self.leadership:
             self.leadership.tick()
             return
@@ -173,14 +181,15 @@ class Raft:
 
         In a newer term the log may have been replaced, twice, by one that looks the same: then the write says nothing.
         """
-        self._durable_term = term
+        is_new_term, self._durable_term = term != self._durable_term, term
         if term != self.term:
             return
         self.log.stable_to(last_index, last_term)
+        if is_new_term:
+            self._term_stored()
         if self.leadership:
             self.leadership.stored()
         elif self.tally and not self.tally.pre_vote:
-            self._election_elapsed = 0  # the others are asked only now
             self._count_vote(self.id, granted=True)
 
     def apply_change(self, entry: Entry) -> None:
@@ -214,6 +223,7 @@ class Raft:
             self.term = term
             self.vote = NOBODY
         self._fail_reads()
+        self.pace.interrupt()
         self.leadership = None
         self.tally = None
         self.leader = leader
@@ -265,9 +275,16 @@ class Raft:
             return False
         return not any(self.log.changes(self.log.applied + 1, self.log.committed + 1))
 
+    def _term_stored(self) -> None:
+        """A vote, or the request for the others' votes, leaves only now: the election's time starts here."""
+        whole_ticks, self._storing_term_ticks = max(0, self._storing_term_ticks - 1), 0
+        if self.leader == NOBODY and self.vote != NOBODY:
+            self._election_elapsed = -self.pace.vote_stored(whole_ticks)
+
     def _begin_pre_vote(self) -> None:
+        election = self.tally.election if self.tally and self.tally.pre_vote else self.tally
         self.become_follower(self.term, NOBODY)
-        self.tally = Tally(pre_vote=True)
+        self.tally = Tally(pre_vote=True, election=election)
         self._ask_for_votes(self.messages, self.term + 1, transfer=False)
         self._count_vote(self.id, granted=True)
 
@@ -294,6 +311,8 @@ class Raft:
     def _on_vote_request(self, request: VoteRequest) -> None:
         # Learners answer too: one that was promoted may not know it yet, and the quorum may need it.
         self._learn_commit(request.commit_index, request.commit_term)
+        if request.pre_vote and self.vote != NOBODY and self._durable_term != self.term:
+            return  # the answer would leave together with a vote, and depose the leader that this elects
         free = self.vote == request.sender or (self.vote == NOBODY and self.leader == NOBODY)
         ahead = request.pre_vote and request.term > self.term
         granted = (free or ahead) and self.log.is_up_to_date(request.last_index, request.last_term)
@@ -325,11 +344,16 @@ class Raft:
 
     def _on_vote_response(self, response: VoteResponse) -> None:
         self._learn_commit(response.commit_index, response.commit_term)
-        if self.tally is None or response.pre_vote != self.tally.pre_vote:
+        if self.tally is None:
             return
         if response.granted and response.term != self.term + response.pre_vote:
             return
-        self._count_vote(response.sender, response.granted)
+        if response.pre_vote == self.tally.pre_vote:
+            self._count_vote(response.sender, response.granted)
+        elif election := self.tally.election:
+            election.record(response.sender, response.granted)
+            if election.result(self.configuration) is VoteResult.WON:
+                self._become_leader()
 
     def _count_vote(self, voter: int, granted: bool) -> None:
         if self.tally is None:
@@ -478,6 +502,7 @@ class Raft:
         if response.refused:
             self.failed_reads += contexts
         else:
+            self.confirmed_index = max(self.confirmed_index, response.index)
             self.confirmed_reads += [(context, response.index) for context in contexts]
         self._request_reads()
 

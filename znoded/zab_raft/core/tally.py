@@ -8,10 +8,14 @@ from znoded.zab_raft.core.quorum import VoteResult
 
 
 class Tally:
-    """The answers so far. The first answer of a member counts; who is no voter does not."""
+    """The answers so far. The first answer of a member counts; who is no voter does not.
 
-    def __init__(self, pre_vote: bool) -> None:
+    A pre-vote keeps the `election` that timed out before it: a vote from a slow disk can still win that one.
+    """
+
+    def __init__(self, pre_vote: bool, election: Tally | None = None) -> None:
         self.pre_vote = pre_vote
+        self.election: Tally | None = election
         self._votes: dict[int, bool] = {}
 
     def record(self, voter: int, granted: bool) -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from znoded.feature_level import Level
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.candidacy import Candidacy
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.lifecycle import Lifecycle
@@ -16,6 +18,9 @@ from znoded.zab_raft.replica.machine import LeaderListener
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.timings import Timings
+
+#: A TELL frame that a member sends to the voters at each tick while its disk is full, hangs or takes no checkpoint.
+DISK_FAULT = b"D"
 
 
 class Elections:
@@ -50,6 +55,8 @@ class Elections:
         self._candidacy = Candidacy(reactor, self._stand)
         self._told_leader = (NOBODY, 0)
         self._seen: object = None
+        #: The members that have reported a `DISK_FAULT`, and for how many more ticks that holds.
+        self._disk_faults: dict[int, int] = {}
 
     def look(self, node: Node) -> None:
         """Tell all who have to know, if the leader or the term has changed."""
@@ -97,17 +104,41 @@ class Elections:
 
     # ---- handing over
 
+    def tick(self, has_disk_fault: bool) -> None:
+        """Every voter may lead next, and has to know then which of the others are no better off."""
+        self._disk_faults = {raft_id: ticks - 1 for raft_id, ticks in self._disk_faults.items() if ticks > 1}
+        if has_disk_fault:
+            for raft_id in sorted(self._node.configuration.voters - {self._node.id}):
+                if self._peers.level_of(raft_id) >= Level.HEALING:
+                    self._peers.send(raft_id, FrameKind.TELL, DISK_FAULT)
+
+    def disk_fault_reported(self, raft_id: int) -> None:
+        self._disk_faults[raft_id] = self._node.raft.options.election_ticks
+
     def hand_over(self) -> None:
-        """Let one of the voters lead that are farthest, if this member leads and there is one."""
+        """This member has a fault: if it leads, let a voter lead that is better off. Without one, it stays."""
+        self._transfer_to_best([raft_id for raft_id in self._successors() if self._is_well(raft_id)])
+
+    def resign(self) -> None:
+        """This member stops, or was asked to: if it leads, let another voter lead, if possible one without a fault."""
+        successors = self._successors()
+        self._transfer_to_best([raft_id for raft_id in successors if self._is_well(raft_id)] or successors)
+
+    def _successors(self) -> list[int]:
         node = self._node
-        others = [
-            (progress.match_index, self._random_below(1 << 30), raft_id)
-            for raft_id, progress in node.progress.items()
-            if raft_id != node.id and raft_id in node.configuration.voters and self._peers.connected(raft_id)
-        ]
-        if others and not self._life.failed:
-            self._life.guarded(node.transfer_leader, max(others)[-1])
-            self._wake()
+        voters = node.configuration.voters - {node.id}
+        return [raft_id for raft_id in node.progress if raft_id in voters and self._peers.connected(raft_id)]
+
+    def _is_well(self, raft_id: int) -> bool:
+        """It answers, keeps up with the quorum, and reports no fault."""
+        progress = self._node.progress[raft_id]
+        lags = progress.is_stalled and progress.match_index < self._node.committed_index
+        return not (progress.is_silent or lags or raft_id in self._disk_faults)
+
+    def _transfer_to_best(self, raft_ids: list[int]) -> None:
+        progress = self._node.progress
+        if raft_ids and not self.is_handing_over:
+            self.hand_over_to(max(raft_ids, key=lambda each: (progress[each].match_index, self._random_below(1 << 30))))
 
     def hand_over_to(self, target: int | None) -> None:
         """At the leader: let the voter with this raft id lead; nothing is done for any other id."""

@@ -1,4 +1,7 @@
-"""Whether a member makes progress: a hung or full disk stops it while it still answers heartbeats and pings."""
+"""Whether a member makes progress: a hung or full disk stops it while it still answers heartbeats and pings.
+
+Each timeout here is extended by the cluster's `Pace`: a member that is as slow as the others has no fault of its own.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,8 @@ from collections.abc import Callable
 
 from twisted.logger import Logger
 
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.pace import LATENCIES, Pace
 from znoded.zab_raft.replica.read_barrier import Then
 
 _log = Logger()
@@ -26,25 +31,31 @@ class DiskMonitor:
         self._election_ticks = election_ticks
         self._write: object | None = None
         self._ticks = 0
+        self._slack_ticks = 0
+        self._excused_ticks = 0
 
     @property
     def hangs(self) -> bool:
-        return self.has_room and self._ticks >= STALL_ELECTIONS * self._election_ticks
+        return self.has_room and self._ticks >= STALL_ELECTIONS * self._election_ticks + self._slack_ticks
 
     @property
     def is_time_to_hand_over(self) -> bool:
-        return self._ticks > 0 and self._ticks % (BAD_DISK_ELECTIONS * self._election_ticks) == 0
+        """Not for a write that the others take as long for."""
+        period_ticks = BAD_DISK_ELECTIONS * self._election_ticks
+        return self._ticks >= period_ticks + self._excused_ticks and self._ticks % period_ticks == 0
 
     def room_changed(self, has_room: bool) -> None:
         self.has_room = has_room
         self._ticks = 0
 
-    def tick(self, oldest_write: object | None) -> None:
+    def tick(self, oldest_write: object | None, pace: Pace) -> None:
         """`oldest_write` is the one that the log thread is at."""
         hung = self.hangs
         is_stuck = not self.has_room or (oldest_write is not None and oldest_write is self._write)
         self._write = oldest_write
         self._ticks = self._ticks + 1 if is_stuck else 0
+        self._slack_ticks = pace.slack_ticks
+        self._excused_ticks = max(pace.slack_ticks, LATENCIES * pace.waiting_ticks) if self.has_room else 0
         if self.hangs and not hung:
             _log.error("The disk hangs: a write to the log has not finished for several election timeouts")
         elif hung and not self.hangs:
@@ -66,11 +77,14 @@ class StallDetector:
         self._applied_index = 0
         self._ticks = 0
 
-    def tick(self, applied_index: int, reaches_leader: bool) -> None:
-        """Time without a leader does not count: then no member makes progress."""
+    def tick(self, node: Node, reaches_leader: bool) -> None:
+        """Without a leader, or while all wait for the next commit, no member makes progress."""
+        applied_index = node.applied_index
         has_moved, self._applied_index = applied_index != self._applied_index, applied_index
         self._ticks = 0 if has_moved or not reaches_leader else self._ticks + 1
-        if self._ticks >= STALL_ELECTIONS * self._election_ticks:
+        if max(node.committed_index, node.raft.confirmed_index) <= applied_index < node.last_index:
+            self._ticks = min(self._ticks, self._election_ticks)
+        if self._ticks >= STALL_ELECTIONS * self._election_ticks + node.raft.pace.slack_ticks:
             self.is_stalled = True
         if reaches_leader and not self._is_asking and (self.is_stalled or self._ticks >= self._election_ticks):
             self._is_asking = True
