@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
 from znoded.net.reactor_types import Reactor
-from znoded.zab_raft.peers.connection import PeerConnection
+from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, verdict
 from znoded.zab_raft.peers.refusal_log import RefusalLog
@@ -33,6 +33,7 @@ class Incoming(PeerConnection):
     """The acceptor's end. `hello` is the dialler's, proven once the connection was accepted."""
 
     hello: Hello
+    first_payload_timeout_s = HANDSHAKE_TIMEOUT_S
 
     def __init__(self, acceptor: Acceptor) -> None:
         super().__init__(acceptor.reactor)
@@ -61,6 +62,7 @@ class Incoming(PeerConnection):
         if why:
             raise Mistrusted(why)
         self._accepted = True
+        self.sends_bulk = self.hello.purpose is Purpose.PROXY
         self._acceptor.known(self)
         self.say(verdict())
         self._acceptor.guests.accepted(self, self.hello)

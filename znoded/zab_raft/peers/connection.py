@@ -19,10 +19,15 @@ from znoded.net.socket_options import detect_dead_peer, retransmit_quickly, tcp_
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
 from znoded.zab_raft.peers.outlet import Outlet
 
+#: For a stranger's first payload.
 HANDSHAKE_TIMEOUT_S = 5.0
+#: For each other step of a handshake, and for any sign of life on a link between members.
+SILENCE_S = 10.0
 #: A connection whose bytes are not acknowledged for so long is given up: after a cut, TCP itself would try again only
 #: after as long as the cut had lasted.
 UNACKNOWLEDGED_MS = 5_000
+#: The same for bulk data. The kernel also counts the time in which a slow reader, such as a relay, has no room.
+BULK_UNACKNOWLEDGED_MS = 60_000
 
 
 class DelayedCall(Protocol):
@@ -42,13 +47,18 @@ class PeerConnection(TwistedProtocol):
 
     where = "?"
     host = "?"
+    first_payload_timeout_s = SILENCE_S
+    #: Whether this end sends much, and has a timeout of its own for a peer that takes nothing.
+    sends_bulk = False
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._splitter = FrameSplitter(HANDSHAKE_BYTES_LIMIT)
         self._outlet: Outlet
         self._timeout: DelayedCall | None = None
+        self._is_open = False
         self.closing = False
+        self.received_bytes = 0
         self.on_payload: Callable[[bytes], None] = self._shake
         #: Told the size of whatever arrives, also of a part of a frame.
         self.on_bytes: Callable[[int], None] | None = None
@@ -60,17 +70,23 @@ class PeerConnection(TwistedProtocol):
         self.where = f"{self.host}:{peer.port}" if hasattr(peer, "port") else self.host
         _tune(self.transport)
         self._outlet = Outlet(self.transport, HANDSHAKE_BYTES_LIMIT)
-        self._timeout = self._reactor.callLater(HANDSHAKE_TIMEOUT_S, self._timed_out)
+        self._start_timeout(self.first_payload_timeout_s)
 
     def dataReceived(self, data: bytes) -> None:
         fit_reads(self.transport, len(data))
+        self.received_bytes += len(data)
         if self.on_bytes:
             self.on_bytes(len(data))
+        start = 0
         try:
-            for payload in self._splitter.feed(data):
-                self.on_payload(payload)
-                if self.closing:
-                    return
+            while start < len(data):
+                # Byte by byte in the handshake: what follows it, perhaps in the same read, is for another splitter.
+                end = len(data) if self._is_open else start + 1
+                for payload in self._splitter.feed(data[start:end]):
+                    self.on_payload(payload)
+                    if self.closing:
+                        return
+                start = end
         except JuteError as error:
             self.refuse(str(error))
 
@@ -100,7 +116,10 @@ class PeerConnection(TwistedProtocol):
         self._outlet.limit_bytes = limit_bytes
         self._splitter = FrameSplitter(frame_bytes_limit)
         self.on_payload = on_payload
+        self._is_open = True
         allow_bulk(self.transport)
+        if self.sends_bulk and (handle := tcp_socket_of(self.transport)):
+            detect_dead_peer(handle, BULK_UNACKNOWLEDGED_MS // 1000)
 
     def send(self, frame: bytes) -> bool:
         """Send a whole frame; false if there is no room, or it is closed."""
@@ -148,9 +167,15 @@ class PeerConnection(TwistedProtocol):
         except Refused as error:
             self.refused(f"the peer reports: {error}")
             self.close()
+        if not self._is_open and not self.closing:
+            self._start_timeout(SILENCE_S)
 
-    def _timed_out(self) -> None:
-        self.refuse(f"no handshake within {HANDSHAKE_TIMEOUT_S:g} s")
+    def _start_timeout(self, timeout_s: float) -> None:
+        self._stop_timeout()
+        self._timeout = self._reactor.callLater(timeout_s, self._timed_out, timeout_s)
+
+    def _timed_out(self, timeout_s: float) -> None:
+        self.refuse(f"no handshake within {timeout_s:g} s")
         self._transport.abortConnection()  # also if it was being closed, and the other end does not read
 
     def _stop_timeout(self) -> None:

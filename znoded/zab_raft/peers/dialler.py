@@ -8,22 +8,26 @@ from typing import Any
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
-from twisted.internet.error import ConnectionLost
+from twisted.internet.error import ConnectionLost, TimeoutError
 from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreator
 from twisted.internet.protocol import Factory
 from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.python.failure import Failure
 
 from znoded.config.addresses import split_address
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
-from znoded.zab_raft.peers.host_names import ResolvingEndpoint
+from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
+#: A short timeout finds a host soon after it is back. It doubles for an address that needs more.
 CONNECT_TIMEOUT_S = 1.0
+MAX_CONNECT_TIMEOUT_S = 4.0
+MAX_ADDRESSES = 256
 
 #: Connects a protocol of the factory to "host:port", and fires with it.
 Connect = Callable[[str, Factory], Deferred[Any]]
@@ -31,17 +35,39 @@ Connect = Callable[[str, Factory], Deferred[Any]]
 
 def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> Connect:
     """Connects over TCP, or over TLS."""
+    timeouts = ConnectTimeouts(reactor)
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
         host, port = split_address(address)
-        endpoint = endpoint_to(reactor, host.strip("[]"), port)
+        endpoint = endpoint_to(reactor, host.strip("[]"), port, timeouts.of(address))
         if tls is None:
             connected: Deferred[Any] = endpoint.connect(factory)
         else:
             connected = endpoint.connect(secured(tls, True, factory, reactor)).addCallback(_within)
-        return connected
+        return connected.addBoth(timeouts.ended, address, reactor.seconds())
 
     return connect
+
+
+class ConnectTimeouts:
+    """How long a connection to each address may take."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self._timeouts_s: dict[str, float] = {}  # oldest first
+
+    def of(self, address: str) -> float:
+        return self._timeouts_s.get(address, CONNECT_TIMEOUT_S)
+
+    def ended(self, result: Any, address: str, began_s: float) -> Any:
+        """The next attempt gets twice as long as this one took, also after a success: the path is still as long."""
+        if not isinstance(result, Failure) or result.check(TimeoutError):
+            self._timeouts_s.pop(address, None)
+            timeout_s = min(2 * (self._reactor.seconds() - began_s), MAX_CONNECT_TIMEOUT_S)
+            self._timeouts_s[address] = max(timeout_s, CONNECT_TIMEOUT_S)
+            if len(self._timeouts_s) > MAX_ADDRESSES:
+                del self._timeouts_s[next(iter(self._timeouts_s))]
+        return result
 
 
 def secured(tls: Any, is_client: bool, factory: Any, reactor: Reactor) -> Any:
@@ -55,15 +81,16 @@ def _within(connection: Any) -> Any:
     return connection.wrappedProtocol
 
 
-def endpoint_to(reactor: Reactor, host: str, port: int) -> Any:
+def endpoint_to(reactor: Reactor, host: str, port: int, timeout_s: float = CONNECT_TIMEOUT_S) -> Any:
     """An address in numbers needs no resolver, which takes a thread."""
     if isIPAddress(host):
-        return TCP4ClientEndpoint(reactor, host, port, timeout=CONNECT_TIMEOUT_S)
+        return TCP4ClientEndpoint(reactor, host, port, timeout=timeout_s)
     if isIPv6Address(host):
-        return TCP6ClientEndpoint(reactor, host, port, timeout=CONNECT_TIMEOUT_S)
+        return TCP6ClientEndpoint(reactor, host, port, timeout=timeout_s)
+    remember_addresses(reactor)
     if "_" in host:
-        return ResolvingEndpoint(reactor, host, lambda address: endpoint_to(reactor, address, port))
-    return HostnameEndpoint(reactor, host, port, timeout=CONNECT_TIMEOUT_S)
+        return ResolvingEndpoint(reactor, host, lambda address: endpoint_to(reactor, address, port, timeout_s))
+    return HostnameEndpoint(reactor, host, port, timeout=timeout_s)
 
 
 class Dialled(PeerConnection):
@@ -83,6 +110,7 @@ class Dialled(PeerConnection):
         self.on_ended: Callable[[bool], None] = lambda by_other: None
         self._dialler = dialler
         self._purpose = purpose
+        self.sends_bulk = purpose is not Purpose.CONTROL
         self._raft_id = raft_id
         self._number = number
         self._address = address

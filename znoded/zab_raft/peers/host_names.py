@@ -1,38 +1,121 @@
-"""Connecting to a host name that has an underscore, which Twisted's `HostnameEndpoint` refuses as invalid IDNA."""
+"""Resolving the host names of other servers, also while the name server fails or hangs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectError, DNSLookupError
-from twisted.internet.interfaces import IResolutionReceiver
+from twisted.internet.interfaces import IHostnameResolver, IHostResolution, IResolutionReceiver
 from twisted.internet.protocol import Factory
 from zope.interface import implementer
 
 from znoded.net.reactor_types import Reactor
 
+#: How long a lookup is waited for if the name has been resolved before, and if it has not.
+KNOWN_TIMEOUT_S = 0.5
+UNKNOWN_TIMEOUT_S = 10.0
+#: Of one name at a time. A lookup that hangs keeps a thread.
+MAX_LOOKUPS = 2
+MAX_NAMES = 256
+
 
 @implementer(IResolutionReceiver)
 class _Addresses:
     def __init__(self) -> None:
-        self.found: Deferred[list[str]] = Deferred()
-        self._hosts: list[str] = []
+        self.found: Deferred[list[Any]] = Deferred()
+        self._addresses: list[Any] = []
 
     def resolutionBegan(self, resolutionInProgress: Any) -> None:
         """Nothing to prepare."""
 
     def addressResolved(self, address: Any) -> None:
-        self._hosts.append(address.host)
+        self._addresses.append(address)
 
     def resolutionComplete(self) -> None:
         if not self.found.called:  # else it was cancelled
-            self.found.callback(self._hosts)
+            self.found.callback(self._addresses)
+
+
+@implementer(IHostResolution)
+@dataclass
+class _Resolution:
+    name: str
+
+    def cancel(self) -> None:
+        """A thread cannot be stopped, and its answer serves the next dial."""
+
+
+@dataclass
+class _Name:
+    addresses: list[Any] = field(default_factory=list)
+    #: When each lookup that is under way began.
+    lookups_s: list[float] = field(default_factory=list)
+    waiting: list[Deferred[None]] = field(default_factory=list)
+
+
+@implementer(IHostnameResolver)
+class LastKnownResolver:
+    """Asks `resolver` each time, and answers with the last known addresses if that finds none or takes long.
+
+    An outdated address does no harm: the handshake proves who answers.
+    """
+
+    def __init__(self, reactor: Reactor, resolver: IHostnameResolver) -> None:
+        self._reactor = reactor
+        self._resolver = resolver
+        self._names: dict[str, _Name] = {}  # least recently used first
+
+    def resolveHostName(
+        self, resolutionReceiver: IResolutionReceiver, hostName: str, *options: Any, **named: Any
+    ) -> IHostResolution:
+        query = repr((hostName, options, named))
+        name = self._names[query] = self._names.pop(query, _Name())
+        if len(self._names) > MAX_NAMES:
+            del self._names[next(iter(self._names))]
+        resolution = _Resolution(hostName)
+        resolutionReceiver.resolutionBegan(resolution)
+        answered: Deferred[None] = Deferred(name.waiting.remove)
+        name.waiting.append(answered)
+        answered.addTimeout(KNOWN_TIMEOUT_S if name.addresses else UNKNOWN_TIMEOUT_S, self._reactor)
+        answered.addBoth(lambda _result: _answer(resolutionReceiver, name.addresses))
+        now_s = self._reactor.seconds()
+        if len(name.lookups_s) < MAX_LOOKUPS and all(now_s - each >= UNKNOWN_TIMEOUT_S for each in name.lookups_s):
+            name.lookups_s.append(now_s)
+            lookup = _Addresses()
+            lookup.found.addCallback(_found, name, now_s)
+            self._resolver.resolveHostName(lookup, hostName, *options, **named)
+        return resolution
+
+
+def _found(addresses: list[Any], name: _Name, began_s: float) -> None:
+    name.lookups_s.remove(began_s)
+    name.addresses = addresses or name.addresses
+    waiting = name.waiting[:]
+    name.waiting.clear()
+    for answered in waiting:
+        answered.callback(None)
+
+
+def _answer(receiver: IResolutionReceiver, addresses: list[Any]) -> None:
+    for address in addresses:
+        receiver.addressResolved(address)
+    receiver.resolutionComplete()
+
+
+def remember_addresses(reactor: Reactor) -> None:
+    """Have this reactor use a `LastKnownResolver` from now on."""
+    if not isinstance(reactor.nameResolver, LastKnownResolver):
+        reactor.installNameResolver(LastKnownResolver(reactor, reactor.nameResolver))
 
 
 class ResolvingEndpoint:
-    """Resolves a name and tries its addresses in turn. `endpoint_at(ip_address)` makes the endpoint for each."""
+    """For a name with an underscore, which Twisted's `HostnameEndpoint` refuses as invalid IDNA.
+
+    It tries the name's addresses in turn. `endpoint_at(ip_address)` makes the endpoint for each.
+    """
 
     def __init__(self, reactor: Reactor, host: str, endpoint_at: Callable[[str], Any]) -> None:
         self._reactor = reactor
@@ -47,9 +130,9 @@ class ResolvingEndpoint:
         addresses = _Addresses()
         self._reactor.nameResolver.resolveHostName(addresses, self._host)
         error: Exception = DNSLookupError(f"no results for hostname lookup: {self._host}")
-        for host in await addresses.found:
+        for address in await addresses.found:
             try:
-                return await self._endpoint_at(host).connect(factory)
+                return await self._endpoint_at(address.host).connect(factory)
             except ConnectError as failure:
                 error = failure
         raise error

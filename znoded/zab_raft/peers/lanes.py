@@ -7,6 +7,8 @@ Sessions rely on that order: a read request never passes a report, and no report
 Control frames must not keep a member in office, or its clients connected, while its entries get nowhere. So the
 acceptor sends receipts for the bytes of the entries connection. While these do not move, a control frame waits for the
 entries that were sent before it, as it would on a single connection. A member below `Level.SAFETY` has only that.
+
+Connections that carry nothing are closed, and dialled again: see `liveness`.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from znoded.zab_raft.peers.connection import DelayedCall, PeerConnection
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.levels import Versions
+from znoded.zab_raft.peers.liveness import Requests, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
 #: Frames of the control connection, besides the messages of the core that carry no entries.
@@ -41,14 +44,15 @@ RECEIPT_BYTES_LIMIT = 1024
 RECEIPT_S = 0.05
 #: Time is counted in checks, so that a member does not blame the network for the time that it was busy itself.
 CHECK_S = 0.2
-#: After so many checks both connections get an empty frame. TCP gives up an idle connection after a few lost
-#: keep-alive probes, and retries far more often for data.
+#: After so many checks both connections get an empty frame, so that a silent one is known to be dead.
 CHECKS_PER_FILLER = 5
 
 _FILLER = frame(b"")
 _RECEIPT = Struct(">Q")
 _KIND_AT, _CODE_AT = 4, 5
 _RAFT, _LEVEL, _APPEND_CODE = FrameKind.RAFT.value, FrameKind.LEVEL.value, 1
+#: Of `Heartbeat`, `VoteRequest` and `ReadRequest`.
+_REQUEST_CODES = (3, 5, 9)
 
 
 def is_control(encoded: bytes) -> bool:
@@ -93,6 +97,7 @@ class Overtaking:
 
     def __init__(self, patience_s: float) -> None:
         self._patience_checks = max(2, ceil(patience_s / CHECK_S))
+        self._dead_checks = ceil(silence_s(patience_s) / CHECK_S)
         self._idle_checks = self._probation_checks = 0
         self.is_allowed = True
         self.sent_bytes = self.arrived_bytes = 0
@@ -100,6 +105,10 @@ class Overtaking:
     @property
     def is_stuck(self) -> bool:
         return self._idle_checks >= self._patience_checks
+
+    @property
+    def is_dead(self) -> bool:
+        return self._idle_checks >= self._dead_checks
 
     def reconnected(self) -> None:
         if not self.is_allowed:
@@ -120,7 +129,12 @@ class Lanes:
     """The dialler's end of the connections to one member. `on_ended(by_other, why)` is called once."""
 
     def __init__(
-        self, reactor: Reactor, entries: Dialled, overtaking: Overtaking, on_loss: Callable[[int], None]
+        self,
+        reactor: Reactor,
+        entries: Dialled,
+        overtaking: Overtaking,
+        requests: Requests,
+        on_loss: Callable[[int], None],
     ) -> None:
         """`on_loss(percent)` is called again and again while the connections lose packets."""
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
@@ -129,6 +143,9 @@ class Lanes:
         self._control: Dialled | None = None
         self._connections: list[Dialled] = []
         self._overtaking = overtaking
+        self._requests = requests
+        self._counts_requests = entries.versions.supported < Level.HEALING
+        self._is_unanswered = False
         self._on_loss = on_loss
         self._loss = LossMeter()
         #: Control frames that wait, each with the number of bytes of entries that were sent before it.
@@ -149,6 +166,8 @@ class Lanes:
     @property
     def fault(self) -> str:
         """What is wrong with the way to the member; empty if nothing is known to be."""
+        if self._is_unanswered:
+            return "it answers nothing that is sent to it"
         if self._control and self._overtaking.is_stuck:
             if self._loss.percent:
                 return "data sent to it is lost in the network (check packet loss, firewalls and the MTU)"
@@ -164,6 +183,7 @@ class Lanes:
     def start(self, control: Dialled | None) -> Lanes:
         """Frames can be sent from now on; without a control connection, all on the other one."""
         self._timer = self._reactor.callLater(CHECK_S, self._check)
+        self._requests.clear()
         if control:
             self._control = control
             self._add(control)
@@ -172,6 +192,8 @@ class Lanes:
 
     def send(self, encoded: bytes) -> bool:
         """False if there is no room. A control frame then closes the connections, so that no later one passes it."""
+        if self._counts_requests and encoded[_KIND_AT] == _RAFT and encoded[_CODE_AT] in _REQUEST_CODES:
+            self._is_unanswered = self._is_unanswered or self._requests.sent(self._checks * CHECK_S)
         if self._control is None:
             return self._send_entries(encoded)
         if not is_control(encoded):
@@ -187,7 +209,13 @@ class Lanes:
             self.close()
         return not self.closing
 
+    def answered(self) -> None:
+        """One of the `RESPONSES` came from the member."""
+        self._requests.clear()
+
     def push(self) -> None:
+        """For a reactor that is too busy to run its timers, and so to send fillers."""
+        self._send_fillers()
         for connection in self._connections:
             connection.push()
 
@@ -235,11 +263,16 @@ class Lanes:
         self._loss.sample([connection.transport for connection in self._connections])
         if self._loss.percent:
             self._on_loss(self._loss.percent)
-        if self._control is None:
-            return
-        self._overtaking.check()
-        self._release()
-        if self._checks % CHECKS_PER_FILLER == 0:
+        if self._control:
+            self._overtaking.check()
+            self._release()
+        if self._is_unanswered or (self._control and self._overtaking.is_dead):
+            self.close()
+        elif self._checks % CHECKS_PER_FILLER == 0:
+            self._send_fillers()
+
+    def _send_fillers(self) -> None:
+        if self._control:
             self._send_entries(_FILLER)
             self._control.send(_FILLER)
 
@@ -258,6 +291,7 @@ class LaneDialler:
         self._raft_id = raft_id
         self._number = number
         self._overtaking = Overtaking(patience_s)
+        self._requests = Requests(patience_s)
         self._log = log
         self._quiet_until_s = 0.0
 
@@ -269,7 +303,7 @@ class LaneDialler:
         return self._dialler.dial(purpose, self._raft_id, self._number, address)
 
     def _dial_control(self, entries: Dialled, address: str) -> Lanes | Deferred[Lanes]:
-        lanes = Lanes(self.reactor, entries, self._overtaking, self._log_loss)
+        lanes = Lanes(self.reactor, entries, self._overtaking, self._requests, self._log_loss)
         if not has_two_lanes(self._dialler.gate.levels.supported, entries.versions):
             return lanes.start(None)
 

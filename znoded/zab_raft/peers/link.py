@@ -117,6 +117,11 @@ class Link:
         """False if there is no connection, or no room."""
         return self._connection is not None and self._connection.send(frame)
 
+    def answered(self) -> None:
+        """One of the `RESPONSES` came from the member."""
+        if self._connection is not None:
+            self._connection.answered()
+
     def push(self) -> None:
         """Send what is buffered now, without waiting for the reactor."""
         if self._connection is not None:

@@ -15,12 +15,12 @@ from twisted.logger import Logger
 
 from znoded.feature_level import Level
 from znoded.jute.frames import frame
+from znoded.zab_raft.peers.connection import SILENCE_S
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
 
 QUESTION = b"own line?"
-TIMEOUT_S = 2.0
 PAUSE_S = 0.2
 
 log = Logger()
@@ -53,8 +53,9 @@ class OwnLineQuery:
             log.info("own host is a wildcard address: waiting for another member whose configuration names this one")
         number, address = self._others[self._asked % len(self._others)]
         self._asked += 1
-        self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address).addCallback(_ask)
-        self._step.addTimeout(TIMEOUT_S, self._dialler.reactor).addBoth(self._ended)
+        self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
+        self._step.addCallback(lambda connection: _ask(connection).addTimeout(SILENCE_S, self._dialler.reactor))
+        self._step.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
         """A failure is no answer."""
