@@ -112,3 +112,27 @@ def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
     link.step_bytes = 1000 * MB
     proxy = net.proxy(A).member
     assert (proxy.availability.serving, server.member.feed.snapshot_count) == (True, 1)
+
+
+@pytest.mark.parametrize("is_from_proxy", [False, True])
+@pytest.mark.parametrize("upstreams", [(A,), (A, B)])
+def test_a_write_that_moves_is_given_up_only_to_try_another_upstream(net, link, upstreams, is_from_proxy):
+    server, proxy = net.server(A, B, tick_ms=10_000), net.proxy(*upstreams)
+    site = proxy if is_from_proxy else server
+    client = site.client(200_000)
+    link.step_bytes = 500  # 50 s for the write
+    net.wait(0.1)
+    site.ask(client, create(1, b"/a", bytes(MB)))
+    wait_until(net, lambda: b"/a" in server.member.tree.nodes)
+    wait_until(net, lambda: b"/a" in proxy.member.tree.nodes)
+    assert proxy.member.backend.changes == len(upstreams) - 1
+
+
+def test_a_snapshot_whose_frame_takes_minutes_is_sent_once(net, link):
+    server = net.server(A, B)
+    server.ask(server.client(), create(1, b"/a", bytes(MB // 4)))
+    link.step_bytes = 100
+    proxy = net.proxy(A, B).member
+    net.wait(100)
+    wait_until(net, lambda: proxy.availability.serving)
+    assert server.member.feed.snapshot_count == 1

@@ -59,6 +59,8 @@ class LinkEvents(Protocol):
 class Link(PeerConnection):
     """Frames after the WELCOME go to `on_frame`, which may raise JuteError."""
 
+    sends_bulk = True
+
     def __init__(self, reactor: Reactor, route: Route, address: str, events: LinkEvents) -> None:
         super().__init__(reactor)
         self.address = address
@@ -71,6 +73,12 @@ class Link(PeerConnection):
         self._events = events
         self._has_proof = False
         self._why = ""
+        self._framed_bytes = self._looked_bytes = 0
+
+    def is_receiving_frame(self) -> bool:
+        """Whether more bytes of an unfinished frame have arrived since the last call."""
+        before, self._looked_bytes = self._looked_bytes, self.received_bytes
+        return self.received_bytes > max(before, self._framed_bytes)
 
     def connectionMade(self) -> None:
         super().connectionMade()
@@ -102,6 +110,7 @@ class Link(PeerConnection):
         self._events.lost(self, self._why or why)
 
     def _received(self, payload: bytes) -> None:
+        self._framed_bytes = self.received_bytes
         kind, reader = wire.decode(payload)
         if kind == Kind.CLOSE:
             self.refuse(wire.rest(reader)[: wire.MAX_TEXT_CHARACTERS].decode(errors="replace"))

@@ -301,6 +301,8 @@ class Upstream:
             reads.fail_all()
         self._avoid_delays(0.0 if since_s is None else now_s - since_s)
         self._follow_membership()
+        if self._link is not None and self._link.is_receiving_frame():
+            self._frame_advanced(self._link)
         if self._wants_another:
             self._search.dial_next()
             self._choose()
@@ -354,6 +356,13 @@ class Upstream:
         patience = min(1 << max(0, self._vain_changes - 1), PATIENCE_ELECTIONS_MOST)
         elections = max(patience, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
         self._settled_s = self._reactor.seconds() + elections * self._election_s
+
+    def _frame_advanced(self, link: Link) -> None:
+        """A large frame is not given up while it moves, except once to see whether another upstream is faster."""
+        if self._vain_changes or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
+            self._give_time()
+        if self._copy.awaits_snapshot:  # an empty report: the upstream drops a silent proxy
+            link.send(wire.encode(Kind.TELL))
 
     def _choose(self) -> None:
         """Take the first candidate that will do. One that needs a snapshot waits a moment for a better one."""
@@ -492,6 +501,8 @@ class Upstream:
     def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
         if summary != wire.summary(self._front.tree):
             self._copy.condemn(self._copy.position.log_index, "its zxid or counts differ from those of its upstream")
+        if number == wire.NO_READ:
+            self._frame_advanced(link)
         waiting = self._reads.confirmed(number, self._reactor.seconds())
         if waiting is None:
             return

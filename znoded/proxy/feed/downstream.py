@@ -59,6 +59,8 @@ HELD_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
 COMMAND_BYTES_LIMIT = CELL_COMMAND_BYTES_MOST + MIB // 2
 STATUSES_LIMIT = 1_000
 RETRY_S = 0.05
+#: While a frame takes longer than this to arrive, the proxy is told so often that it does.
+ARRIVING_MS = 100
 
 
 class Downstream:
@@ -83,6 +85,8 @@ class Downstream:
         self._held_bytes = 0
         self._statuses: list[ProxyStatus] = []
         self._reported_ms = self.heard_ms = self._state.monotonic_ms()
+        self._frame_began_ms: int | None = None
+        connection.on_bytes = self._bytes_arrived
         config = self._state.config
         rows_bytes = ROWS_FRAMES_IN_FLIGHT * (ROWS_FRAME_BYTES + 2 * config.limits.frame_bytes)
         queue_bytes = config.proxy.backlog_bytes + max(QUEUE_MARGIN_BYTES, rows_bytes)
@@ -197,10 +201,18 @@ class Downstream:
 
     # ---- receiving
 
+    def _bytes_arrived(self, _size_bytes: int) -> None:
+        self.heard_ms = now_ms = self._state.monotonic_ms()
+        if self._frame_began_ms is None:
+            self._frame_began_ms = now_ms
+        elif now_ms - self._frame_began_ms >= ARRIVING_MS and self.is_subscribed and not self.takes_snapshot:
+            self._frame_began_ms = now_ms
+            self._send_confirmed(wire.NO_READ)
+
     def _received(self, payload: bytes) -> None:
         """Raises JuteError, which closes the connection."""
         kind, reader = wire.decode(payload)
-        self.heard_ms = self._state.monotonic_ms()
+        self._frame_began_ms = None
         backend = self._feed.backend
         if kind == Kind.SUBSCRIBE and not self._has_asked:
             self._asked_to_subscribe(reader)
@@ -257,8 +269,11 @@ class Downstream:
     def _confirmed(self, number: int, is_confirmed: bool) -> None:
         if is_confirmed:
             self._counts_on_room = self._feed.backend.writable
-            record = wire.CONFIRMED.pack(number, self._counts_on_room, *wire.summary(self._state.tree))
-            self.send_now(wire.encode(Kind.CONFIRMED, record))
+            self._send_confirmed(number)
+
+    def _send_confirmed(self, number: int) -> None:
+        record = wire.CONFIRMED.pack(number, self._counts_on_room, *wire.summary(self._state.tree))
+        self.send_now(wire.encode(Kind.CONFIRMED, record))
 
     def _assigned(self, request: int, session_id: int) -> None:
         self.send(wire.encode(Kind.ASSIGNED, wire.ASSIGNED.pack(request, session_id)))

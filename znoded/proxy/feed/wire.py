@@ -36,6 +36,8 @@ MAX_TEXT_CHARACTERS = 200
 _HEAD = Struct(">iB")
 #: The number of the read; whether the upstream takes writes; its `summary`.
 CONFIRMED = Struct(">q?qqq")
+#: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
+NO_READ = 0
 #: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
 SUBSCRIBE = Struct(">16sqqq")
 #: The number of the request, the attach and the timeout.
