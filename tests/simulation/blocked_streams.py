@@ -1,6 +1,6 @@
 """Network faults that nobody is told of, and that hit one direction or one connection only.
 
-Between members: a one-way link, a path that loses large frames (as with a wrong MTU), or one connection that stalls.
+Between members: a one-way link, a path that loses large frames (as with a wrong MTU), or connections that stall.
 Between a client and its server: one direction stalls. `proxies` has the same for proxies.
 """
 
@@ -12,10 +12,12 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from tests.simulation.client import Client
+    from tests.simulation.network import Link
     from tests.simulation.simulation import Simulation
 
 #: The share of runs with such faults.
 ODDS = 0.5
+LASTS_S = (0.3, 1.5, 3.0, 7.0)
 #: Heartbeats and votes are smaller than both; entries are larger than the first, and batches than the second.
 MAX_FRAME_BYTES = (64, 200)
 #: The share of runs that end with a lock holder that the leader does not hear.
@@ -33,7 +35,7 @@ def last_obstacle(seed: int) -> str:
 
 
 class BlockedStreams:
-    """Each fault ends after its own time, or with the trouble."""
+    """Each fault ends after its own time, or with the trouble. A stalled connection between members never does."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -48,7 +50,7 @@ class BlockedStreams:
     def _strike(self) -> None:
         if not self._simulation.is_calm:
             kinds = (self._one_way, self._one_way, self._lose_large_frames, self._stall_link, self._stall_client)
-            self._chance.choice(kinds)(self._chance.choice((0.3, 1.5, 3.0, 7.0)))
+            self._chance.choice(kinds)(self._chance.choice(LASTS_S))
             self.start()
 
     def _one_way(self, lasts_s: float) -> None:
@@ -74,14 +76,21 @@ class BlockedStreams:
         simulation.world.at(lasts_s, "unblocks", partial(simulation.network.unblock, ways))
 
     def _stall_link(self, lasts_s: float) -> None:
+        """One connection; or, in place of the longest faults, all that lead to one member."""
         simulation = self._simulation
         if links := simulation.network.links():
             link = self._chance.choice(links)
             simulation.world.note(f"{link.name} stalls")
             simulation.reached["stalled peer connection"] += 1
-            connection = self._chance.choice(link.connections)
-            connection.stall(True)
-            simulation.world.at(lasts_s, "goes on", partial(connection.stall, False))
+            self._chance.choice(link.connections).stall()
+            if lasts_s == LASTS_S[-1]:
+                self.stall([each for each in links if each.other is link.other])
+
+    def stall(self, links: list[Link]) -> None:
+        for link in links:
+            self._simulation.world.note(f"all of {link.name} stalls")
+            for connection in link.connections:
+                connection.stall()
 
     def _stall_client(self, lasts_s: float) -> None:
         simulation = self._simulation
@@ -97,14 +106,24 @@ class BlockedStreams:
     def end_trouble(self) -> None:
         network = self._simulation.network
         network.unblock(list(network.blocks))
-        for link in network.links():
-            for connection in link.connections:
-                connection.stall(False)
 
     def finish(self) -> None:
+        self.await_new_connections()
         if obstacle := last_obstacle(self._simulation.seed):
             holder = min(self._simulation.features.idle_holders, key=lambda each: each.timeout_ms)
             self.silence(holder, obstacle)
+
+    def await_new_connections(self) -> None:
+        """The members replace each stalled connection, also an idle one that only the next election would need."""
+        simulation = self._simulation
+
+        def are_replaced() -> bool:
+            simulation._tidy()
+            return not any(link.is_stalled for link in simulation.network.links())
+
+        if any(link.is_stalled for link in simulation.network.links()):
+            simulation._await("new connection in place of a stalled one", are_replaced)
+            simulation._await("leader after the stalled connection", simulation._has_leader)
 
     def silence(self, client: Client, obstacle: str) -> None:
         """For longer than its timeout, nothing of this client reaches the leader, unless it finds another server."""

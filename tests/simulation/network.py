@@ -6,6 +6,7 @@ end of a process is seen by the others at once, that of a machine only when some
 
 A blocked way holds up the connection that one member dials, from the first frame that is too large; the other member's
 connection to it works. TCP gives a connection up whose frames stay unacknowledged, and only the sender sees that.
+A stalled connection stays so for ever, and only the members can give it up.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
+from znoded.zab_raft.peers.liveness import RESPONSES, Requests
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
@@ -106,7 +108,7 @@ class Network:
         self.cuts.clear()
         self.trouble_s = self.world.now_s
         for link in self.links():
-            if link.holds_frames:
+            if link.holds_frames and not link.is_stalled:
                 if self.world.odds(0.5):
                     link.release()
                 else:
@@ -125,7 +127,7 @@ class Network:
                 link.close_here()
         if is_heard:
             for link in self.links():
-                if link.other is end and not self.is_cut(link.owner.number, end.number):
+                if link.other is end and link.carries_a_close:
                     self.world.at(self.delay_s(), f"{link.name} reset", link.lose)
 
     def delay_s(self) -> float:
@@ -164,6 +166,7 @@ class Link:
         self.lanes: Lanes
         self.connections: list[Connection] = []
         self._overtaking = Overtaking(owner.admission._election_s)
+        self._requests = Requests(owner.admission._election_s)
         self._network = owner.network
         self._is_dialling = False
 
@@ -178,6 +181,11 @@ class Link:
     @property
     def is_stalled(self) -> bool:
         return any(connection.is_stalled for connection in self.connections)
+
+    @property
+    def carries_a_close(self) -> bool:
+        """Whether the owner would see the other end close the connections."""
+        return not self._network.is_cut(*self.way) and not all(each.is_stalled for each in self.connections)
 
     def dial(self, delay_s: float) -> None:
         """Try to connect, again and again."""
@@ -195,9 +203,11 @@ class Link:
             return
         self.other, self.is_open = other, True
         has_lanes = has_two_lanes(self.owner.levels.supported, cast(Any, other.levels))
-        entries, control = Connection(self, has_lanes), Connection(self, False) if has_lanes else None
+        entries = Connection(self, has_lanes=has_lanes, is_control=False)
+        control = Connection(self, has_lanes=True, is_control=True) if has_lanes else None
         self.connections = [entries, control] if control else [entries]
-        lanes = Lanes(self.owner.admission._reactor, cast(Any, entries), self._overtaking, lambda _percent: None)
+        reactor = self.owner.admission._reactor
+        lanes = Lanes(reactor, cast(Any, entries), self._overtaking, self._requests, lambda _percent: None)
         self.lanes = lanes.start(cast(Any, control))
         other.process.run(partial(other.link_accepted, self.owner))
         self.owner.process.run(partial(self.owner.link_opened, self.raft_id))
@@ -217,6 +227,18 @@ class Link:
     def break_off(self) -> None:
         """The owner's side closes it, or the network breaks it."""
         self.lose()
+
+    def close_there(self) -> None:
+        """The other member closes it. If the owner cannot see that, its connections lead nowhere."""
+        connections = self.connections
+        if self.carries_a_close:
+            delay_s = self._network.delay_s()
+            self._network.world.at(
+                delay_s, f"{self.name} reset", lambda: self.connections is connections and self.lose()
+            )
+        for connection in connections:
+            connection.stall()
+        self.other.incoming.discard(self.owner.identity.raft_id)
 
     def close_here(self) -> None:
         """The owner closes it, or is gone: the other one sees that, if it can."""
@@ -384,6 +406,8 @@ class WorldPeers:
             if isinstance(record, Required):
                 self.levels.require(record.level)
             else:
+                if type(record) in RESPONSES and self.connected(raft_id):
+                    self.links[raft_id].lanes.answered()
                 self.network.received(self, raft_id, kind, record)
 
     def _report_closed(self, raft_id: int) -> None:

@@ -1,4 +1,4 @@
-"""One TCP connection of a link between members, as the product's `Lanes` and `Receipts` use it."""
+"""One TCP connection of a link between members, as the product's `Lanes`, `Receipts` and `SilenceWatch` use it."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
-from znoded.zab_raft.peers.connection import UNACKNOWLEDGED_MS
+from znoded.feature_level import Level
+from znoded.zab_raft.peers.connection import BULK_UNACKNOWLEDGED_MS, UNACKNOWLEDGED_MS
 from znoded.zab_raft.peers.lanes import Receipts
+from znoded.zab_raft.peers.liveness import SilenceWatch
 
 if TYPE_CHECKING:
     from tests.simulation.network import Link
@@ -23,9 +25,10 @@ class Connection:
 
     transport = None
 
-    def __init__(self, link: Link, has_receipts: bool) -> None:
+    def __init__(self, link: Link, *, has_lanes: bool, is_control: bool) -> None:
         self.closing = False
-        #: Nothing arrives on it. A new connection would work.
+        self.received_bytes = 0
+        #: Nothing arrives on it, in either direction, ever again, and TCP sees no fault: as behind a relay.
         self.is_stalled = False
         self.held: deque[bytes] = deque()
         self._link = link
@@ -34,7 +37,12 @@ class Connection:
         self._last_arrival_s = 0.0
         self._on_receipt: Callable[[bytes], None]
         back = cast(Any, SimpleNamespace(send=self._send_receipt))
-        self._receipts = Receipts(other.admission._reactor, back) if has_receipts else None
+        self._receipts = Receipts(other.admission._reactor, back) if has_lanes and not is_control else None
+        self._unacknowledged_s = (UNACKNOWLEDGED_MS if is_control else BULK_UNACKNOWLEDGED_MS) / 1000
+        self.versions = other.levels
+        if has_lanes and other.levels.supported >= Level.HEALING:
+            admission = other.admission
+            SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
 
     def open(self, _queue_bytes: int, _frame_bytes: int, on_frame: Callable[[bytes], None]) -> None:
         self._on_receipt = on_frame
@@ -46,13 +54,17 @@ class Connection:
         return True
 
     def close(self) -> None:
+        if not self.closing and self._link.is_open:
+            self._link.owner.process.at(0, self._closed, "gives a link up")
         self.closing = True
 
-    def stall(self, is_stalled: bool) -> None:
-        if is_stalled != self.is_stalled and not self.closing:
-            self.is_stalled = is_stalled
-            self._network.trouble_s = self._network.world.now_s
-            self.release()
+    def _closed(self) -> None:
+        if self in self._link.connections:
+            self._link.lose(by_other=False)
+
+    def stall(self) -> None:
+        self.is_stalled = True
+        self._network.trouble_s = self._network.world.now_s
 
     def release(self) -> None:
         """What was held arrives, unless something is still in its way."""
@@ -62,19 +74,20 @@ class Connection:
 
     def _arrive(self, frame: bytes) -> None:
         network, link, other = self._network, self._link, self._other
-        if self.closing:
+        if self.closing or self.is_stalled:
             return
         if self.held or link.way in network.cuts:
             self.held.append(frame)
-        elif self.is_stalled or len(frame) > network.blocks.get(link.way, len(frame)):
+        elif len(frame) > network.blocks.get(link.way, len(frame)):
             self.held.append(frame)
-            network.world.at(UNACKNOWLEDGED_MS / 1000, f"{link.name} times out", partial(self._time_out, frame))
+            network.world.at(self._unacknowledged_s, f"{link.name} times out", partial(self._time_out, frame))
         elif other.is_open:
             other.process.run(partial(self._deliver, frame))
         elif other.number in network.ends:
             link.lose()  # another process answers that it knows no such connection
 
     def _deliver(self, frame: bytes) -> None:
+        self.received_bytes += len(frame)
         if self._receipts is not None:
             self._receipts.arrived(len(frame))
         if len(frame) > LENGTH_BYTES:
@@ -82,11 +95,11 @@ class Connection:
 
     def _send_receipt(self, frame: bytes) -> None:
         def take() -> None:
-            if not self.closing:
+            if not self.closing and not self.is_stalled:
                 self._on_receipt(frame[LENGTH_BYTES:])
 
         self._link.owner.process.at(RECEIPT_DELAY_S, take, "receipt")
 
     def _time_out(self, frame: bytes) -> None:
-        if not self.closing and self.held and self.held[0] is frame:
+        if not self.closing and not self.is_stalled and self.held and self.held[0] is frame:
             self._link.lose(by_other=False)

@@ -1,8 +1,8 @@
 """TCP connections between proxies and their upstreams: byte streams that can be slow, cut, or broken.
 
 Each direction of a proxy's network has its own delay and bandwidth. During a cut nothing arrives and nobody is told.
-Afterwards the held bytes arrive, or the connection turns out to be broken. The same goes for one connection that
-stalls, and for one that meets a write too large for its path.
+Afterwards the held bytes arrive, or the connection turns out to be broken. The same goes for a connection that
+meets a write too large for its path. One that stalls stays so for ever.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Direction:
     cuts: set[int] = field(default_factory=set)
     #: The largest write that passes; 0 for any.
     max_bytes: int = 0
-    stalled: set[Pipe] = field(default_factory=set, repr=False)
+    stalled: set[Pipe] = field(default_factory=set, repr=False, compare=False)
 
     def impairs(self, upstream: int) -> bool:
         is_stalled = any(pipe.upstream == upstream and pipe.near.is_open for pipe in self.stalled)
@@ -44,7 +44,6 @@ class Direction:
     def heal(self) -> None:
         self.delay_s = self.bytes_per_s = self.max_bytes = 0
         self.cuts.clear()
-        self.stalled.clear()
 
 
 class PipeEnd:

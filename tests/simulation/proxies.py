@@ -162,11 +162,12 @@ class Proxies:
         host.note(f"is cut off: up {host.up}, down {host.down}")
 
     def _block(self, host: ProxyHost) -> None:
-        """In one direction its connection stalls, or large writes are lost on any."""
+        """In one direction its connections to the upstream stall for ever, or large writes are lost on any."""
         direction = self.chance.choice((host.up, host.down))
         if host.pipe is not None and self.chance.random() < 0.5:
             self.simulation.reached["stalled proxy connection"] += 1
-            direction.stalled.add(host.pipe)
+            # With the stream, the connection for reports and those of a search, if there are any.
+            direction.stalled.update(pipe for pipe in host.pipes if pipe.upstream == host.pipe.upstream)
         else:
             self.simulation.reached["large writes of a proxy lost"] += 1
             direction.max_bytes = self.chance.choice((100, 400))

@@ -186,7 +186,7 @@ class ProxyHost:
             return
         self.note("has a good network again")
         stalled = self.up.stalled | self.down.stalled
-        impaired = [pipe for pipe in self.pipes if self.is_impaired(pipe.upstream) or pipe in stalled]
+        impaired = [pipe for pipe in self.pipes if self.is_impaired(pipe.upstream) and pipe not in stalled]
         self.up.heal()
         self.down.heal()
         for pipe in impaired:
