@@ -45,11 +45,13 @@ def test_slow_disks_elect_a_leader_that_stays_and_nobody_stalls(voters, write_el
 def test_a_fast_candidate_is_elected_by_a_slow_voter(voters):
     def steps(run):
         disks = SlowDisks(run, 10)
-        slow, *others = followers(run)
+        leader, (slow, *others) = run.leader(), followers(run)
+        run.network.cut((leader.number, slow.number))
+        leader.run(lambda: leader.replica.propose([leader.application().leader.new_term()]))
+        run.let_pass(0.1)  # the slow one lacks that entry, and cannot be elected itself
         for machine in others[voters // 2 :]:
             machine.end()
         disks.slow_down(slow)
-        run.let_pass(0.1)
         term = slow.replica.term
         assert disks.fail_over(restarts=False).replica.term == term + 1
 

@@ -142,8 +142,8 @@ def test_such_a_frame_reaches_a_member_without_receipts_after_a_few_tries(tmp_pa
     assert relay.forwards == [LARGE]
 
 
-def test_a_round_trip_of_three_seconds_is_enough(tmp_path):
-    relay = Relay(tmp_path, delay_s=1.5)
+def test_a_round_trip_of_four_seconds_is_enough(tmp_path):
+    relay = Relay(tmp_path, delay_s=2.0)
     relay.run(60)
     assert relay.dials == 1
     assert relay.beats
