@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import core, digests, healing, leases, log, repair, tree, voters
+from tests.mutants import core, digests, healing, leases, log, repair, timeouts, tree, voters
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -76,4 +76,5 @@ LEASES = Room(
         "tests/proxy/test_report_link.py",
     ],
 )
-ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING]
+TIMEOUTS = Room("znoded", timeouts.MUTANTS, timeouts.TESTS)
+ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]

@@ -35,6 +35,7 @@ from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.readiness import Probes
 from tests.simulation.reference import NumberedConnection, Reference, State, Step
 from tests.simulation.sessions import SessionWitness
+from tests.simulation.slow_disks import maybe_slow_down
 from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
 from tests.simulation.world import Process, World
@@ -170,6 +171,7 @@ class Simulation:
             self.disk_faults.mend()
             self._await("leader after the hung disk", self._has_leader)
             self._await("equal members after the hung disk", self._settles)
+        maybe_slow_down(self)
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S

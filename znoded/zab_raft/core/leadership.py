@@ -54,7 +54,7 @@ class Leadership:
         self._commit_is_news = False
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
-        self._check_elapsed = 0
+        self._check_elapsed = -raft.pace.slack_ticks  # a follower may store something before its first answer
         self._transfer_elapsed = 0
 
     def begin(self) -> None:
@@ -110,7 +110,7 @@ class Leadership:
         if target == self.transferee:
             return
         self.transferee = target
-        self._transfer_elapsed = 0
+        self._transfer_elapsed = 0 if self.progress[target].is_silent else -self._raft.pace.slack_ticks
         if not self._finish_transfer(target):
             self._send_append(target, even_if_empty=True)
 

@@ -49,6 +49,7 @@ from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.join import Entering
 from znoded.zab_raft.peers.lanes import LaneDialler, Receipts, has_two_lanes
 from znoded.zab_raft.peers.link import Link
+from znoded.zab_raft.peers.liveness import RESPONSES, SilenceWatch
 from znoded.zab_raft.peers.own_line import QUESTION, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import ProxyDoor
@@ -485,6 +486,8 @@ class Peers:
         connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         if raft_id in self._incoming:
             self._incoming_control[raft_id] = connection
+            for lane in self._incoming[raft_id], connection:
+                SilenceWatch(self._reactor, lane, self._election_s, self._incoming[raft_id].refuse)
         else:
             connection.close()
 
@@ -515,6 +518,8 @@ class Peers:
                 raise JuteError(f"a message from {message.sender} to {message.to} came from {raft_id}")
             if isinstance(message, InstallSnapshot):
                 raise JuteError("a snapshot came without its state")
+            if type(message) in RESPONSES and (link := self._links.get(raft_id)):
+                link.answered()
         elif isinstance(record, Required):
             connection = self._incoming[raft_id]
             hello = connection.hello

@@ -15,7 +15,7 @@ from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.commit_notices import CommitNotices
 from znoded.zab_raft.replica.digests import Digests
-from znoded.zab_raft.replica.elections import Elections
+from znoded.zab_raft.replica.elections import DISK_FAULT, Elections
 from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.machine import LeaderListener
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
@@ -73,6 +73,8 @@ class PeerEvents:
         elif isinstance(record, bytes):
             if kind is not FrameKind.TELL:
                 self._bus.deliver(raft_id, kind, record)
+            elif record == DISK_FAULT:
+                to.elections.disk_fault_reported(raft_id)
             elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
                 self._transfer_leadership(record[1] if len(record) > 1 else None)
             elif node.role is Role.LEADER:

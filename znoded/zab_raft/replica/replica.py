@@ -449,7 +449,7 @@ class Replica:
         self._is_open = False
         if self._node:
             yield self.drained()
-            self._elections.hand_over()
+            self._elections.resign()
             yield self._life.wait_until(lambda: not self._elections.is_handing_over, STOP_TIMEOUT_S)
             self._elections.withdraw()
         if self._tick_timer and self._tick_timer.active():
@@ -519,12 +519,13 @@ class Replica:
             self._upgrade.tick(node)
         self._life.guarded(self.digests.tick, node, self.leads)
         # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
-        self._disk.tick(self._write_queue.oldest)
+        self._disk.tick(self._write_queue.oldest, node.raft.pace)
+        self._elections.tick(self._disk.hangs or not self._disk.has_room or self._checkpointer.is_stuck)
         if self._disk.is_time_to_hand_over:
             self._elections.hand_over()
         if not self.standalone:
             self._lossy_leader.tick(node)
-            self._stalls.tick(node.applied_index, node.leader != NOBODY and self._members.is_connected(node.leader))
+            self._stalls.tick(node, node.leader != NOBODY and self._members.is_connected(node.leader))
         self._startup.look_at_repair(node, self._checkpointer.in_thread)
         self._turn()
 
@@ -665,6 +666,6 @@ class Replica:
         if node.role is not Role.LEADER:
             self.tell_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
         elif number is None:
-            self._elections.hand_over()
+            self._elections.resign()
         else:
             self._elections.hand_over_to(self.roster.raft_id(number))
