@@ -18,6 +18,7 @@ import random
 import sys
 from collections import Counter, deque
 from collections.abc import Callable
+from functools import partial
 
 from tests.zab_raft.core.history import History, Violation, require
 from tests.zab_raft.core.simulated_member import TICK, Member, Trouble
@@ -199,6 +200,24 @@ class Simulation:
             for context in ready.failed_reads:
                 del member.reads[context]
             self.history.check(member)
+        if leadership := member.alive.raft.leadership:
+            while leadership.entries_wanted:
+                follower = leadership.entries_wanted.pop()
+                if follower in leadership.progress:
+                    read = partial(self._read_log, member, follower, leadership.progress[follower].next_index)
+                    self._on(member, self.chance.randint(1, self.trouble.disk_delay), "read log", read)
+
+    def _read_log(self, member: Member, follower: int, first_index: int) -> None:
+        """Entries that were evicted are applied, so all members have the same. Now and then the disk is damaged."""
+        leadership, log = member.alive.raft.leadership, member.alive.raft.log
+        if leadership is None or first_index >= log.first_index:
+            return
+        self.reached["read from disk"] += 1
+        if self.chance.random() < 0.1:
+            leadership.entries_unreadable(first_index)
+        else:
+            end_index = min(first_index + self.chance.randint(1, 5), log.first_index)
+            leadership.entries_read(follower, [self.history.applied[index] for index in range(first_index, end_index)])
 
     def _begin_sync(self, member: Member) -> None:
         """All that wait are made durable together, but for a part of them now and then."""

@@ -28,7 +28,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     wanted = {
         "crash", "lost write", "read", "failed read", "cut of the log", "snapshot", "change", "joint change",
         "removed leader", "TimeoutNow", "ReadRequest", "TRANSFERRING", "TAIL_FULL", "CHANGE_PENDING", "BAD_CHANGE",
-        "eviction",
+        "eviction", "read from disk",
     }  # fmt: skip
     assert wanted <= reached.keys()
 

@@ -300,7 +300,8 @@ def test_a_blank_member_is_given_a_snapshot_even_if_the_log_is_whole() -> None:
     assert cell.members[3].commands == [b"a"]
 
 
-def test_a_member_that_needs_evicted_entries_waits_for_a_checkpoint_that_covers_them() -> None:
+def needing_evicted_entries() -> Cell:
+    """Member 3 has entry 1. The leader's checkpoint has entry 2, and its memory entry 4."""
     cell = Cell(options=Options(applied_bytes=100))
     cell.elect(1)
     slow_checkpoint = None
@@ -314,6 +315,35 @@ def test_a_member_that_needs_evicted_entries_waits_for_a_checkpoint_that_covers_
     cell.do(1, lambda node: node.unreachable(3))
     cell.tick(1)
     cell.settle(lambda message: not isinstance(message, InstallSnapshot))
+    assert not snapshots(cell.take())
+    assert cell[1].raft.leadership.entries_wanted == {3}
+    return cell
+
+
+def read_from_disk(cell: Cell, *indexes: int, term: int = 1) -> None:
+    entries = [Entry(index, term, EntryKind.COMMAND, b"%c" % (95 + index) * 50) for index in indexes]
+    cell.do(1, lambda node: node.raft.leadership.entries_read(3, entries))
+    cell.settle()
+
+
+def test_a_member_that_needs_evicted_entries_gets_them_from_the_disk() -> None:
+    cell = needing_evicted_entries()
+    read_from_disk(cell, 3)  # not what it needs
+    assert cell[3].last_index == 1
+    read_from_disk(cell, 2, 3)
+    assert cell.members[3].commands == [b"a" * 50, b"b" * 50, b"c" * 50]
+    assert not cell[1].checkpoint_wanted
+
+
+def test_entries_from_the_disk_that_were_replaced_are_never_sent() -> None:
+    cell = needing_evicted_entries()
+    with pytest.raises(InvariantBroken, match="entry 2 of term 7 was read"):
+        read_from_disk(cell, 2, term=7)
+
+
+def test_a_member_that_needs_an_unreadable_entry_waits_for_a_checkpoint_that_covers_it() -> None:
+    cell = needing_evicted_entries()
+    cell.do(1, lambda node: node.raft.leadership.entries_unreadable(3))
     assert not snapshots(cell.take())
     assert cell[1].checkpoint_wanted
     cell.members[1].compact()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.messages import InstallSnapshot
+from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 
@@ -86,7 +88,14 @@ def test_member_gets_on_from_a_snapshot_although_much_is_written_while_it_is_on_
     assert stored.last_index - stored.first_index < 100, "what was kept for member 3 is not forgotten"
 
 
-def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(quick_path: Path) -> None:
+@pytest.mark.parametrize("limit", ["size", "free space"])
+def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    if limit == "size":
+        monkeypatch.setattr("znoded.zab_raft.replica.retention.ADVANCING_BYTES", -(1 << 40))
+    else:
+        monkeypatch.setattr("shutil.disk_usage", lambda _path: SimpleNamespace(free=100_000))
     cell = Cell(quick_path).start()
     lag_behind_the_log(cell)
     cell.network.snapshot_delay_s = 1_000.0
@@ -102,6 +111,35 @@ def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(quick
     assert [formatEvent(event) for event in events].count(
         "member 3 is too far behind the log and needs a snapshot"
     ) == 1
+
+
+def test_log_is_not_kept_for_long_for_a_member_that_is_connected_and_stores_nothing(
+    quick_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("znoded.zab_raft.replica.options.SNAPSHOT_MS", 10_000)
+    cell = Cell(quick_path).start()
+    cell[3].log_thread.held = True
+
+    def write_much() -> int:
+        for _ in range(12):
+            cell.write(1, 10, size_bytes=10_000)
+            cell.checkpoint(1)
+        return cell[1].replica._running.raft.log.oldest_index
+
+    assert write_much() <= cell[3].replica.applied_index + 2
+    cell.run(11)
+    assert write_much() > 200
+    cell[3].log_thread.release()
+    cell.check()
+
+
+def test_a_long_log_of_small_writes_is_counted_in_little_memory() -> None:
+    retention = Retention(1 << 20)
+    for index in range(1, 200_001):
+        retention.written(index, 100)
+    assert len(retention._writes) < 10_000
+    assert retention.keep_from(200_000, 1, advancing_index=1) == 0
+    assert 189_000 < retention.keep_from(200_000, 200_001) < 190_000
 
 
 def test_own_commands_that_came_with_a_snapshot_are_done(quick_path: Path) -> None:

@@ -40,6 +40,8 @@ class Leadership:
     def __init__(self, raft: Raft) -> None:
         self.transferee = NOBODY
         self.checkpoint_wanted = False
+        #: The members whose next entries are on disk only. The driver takes them out, and calls `entries_read`.
+        self.entries_wanted: set[int] = set()
         self.progress: dict[int, Progress] = {}
         self._raft = raft
         self._log = raft.log
@@ -121,6 +123,12 @@ class Leadership:
             progress.heard()
             progress.snapshot_ticks = 0
 
+    def snapshot_under_way(self, member: int) -> None:
+        """The driver still works on the member's snapshot, and will tell when that ends."""
+        progress = self.progress.get(member)
+        if progress is not None:
+            progress.snapshot_ticks = progress.idle_ticks = 0
+
     def snapshot_finished(self, member: int, delivered: bool) -> None:
         """The snapshot under way arrived, or did not."""
         progress = self.progress.get(member)
@@ -139,6 +147,24 @@ class Leadership:
         if progress is not None and progress.mode is Mode.REPLICATE:
             progress.become_probe()
 
+    def entries_read(self, member: int, entries: Sequence[Entry]) -> None:
+        """Entries from the disk, for one append. They are dropped if the member needs others by now."""
+        progress = self.progress.get(member)
+        if progress is None:
+            return
+        first, last = entries[0], entries[-1]
+        is_next = first.index == progress.next_index >= self._log.oldest_index
+        if is_next and progress.may_send and progress.takes_entries:
+            if not self._log.matches(last.index, last.term):
+                raise InvariantBroken(f"entry {last.index} of term {last.term} was read, and is none of this log")
+            self._send_entries(member, progress, self._log.term(first.index - 1) or 0, entries)
+        self._fill_window(member)
+
+    def entries_unreadable(self, index: int) -> None:
+        """This entry cannot be read from the disk: whoever needs it, or an older one, gets a snapshot."""
+        self._log.stored.forget_to(index)
+        self._replicate()
+
     def reads_waiting(self) -> list[Read]:
         return self._reads.waiting
 
@@ -154,7 +180,7 @@ class Leadership:
             heartbeats = self._options.election_ticks // self._options.heartbeat_ticks
             for progress in self.progress.values():
                 progress.check_storing(self._log.last_index, heartbeats)
-        self._check_snapshots()
+        self._check_followers()
         self._check_transfer()
         self.leave_joint()
         self._heartbeat_elapsed += 1
@@ -307,9 +333,18 @@ class Leadership:
             return self._send_snapshot(member, progress)
         entries: list[Entry] = []
         if previous_index < self._log.last_index and progress.takes_entries:
-            entries = self._log.slice(progress.next_index, self._log.last_index + 1, self._options.message_bytes)
+            if progress.next_index >= self._log.stored.first_index:
+                entries = self._log.slice(progress.next_index, self._log.last_index + 1, self._options.message_bytes)
+            elif progress.mode is Mode.REPLICATE:
+                progress.is_catching_up = True
+                self.entries_wanted.add(member)
         if not entries and not even_if_empty:
             return False
+        self._send_entries(member, progress, previous_term, entries)
+        return True
+
+    def _send_entries(self, member: int, progress: Progress, previous_term: int, entries: Sequence[Entry]) -> None:
+        previous_index = progress.next_index - 1
         self._raft.send(
             AppendRequest(
                 self._raft.id,
@@ -322,7 +357,6 @@ class Leadership:
             )
         )
         progress.sent(previous_index + len(entries), size_bytes(entries), self._log.committed)
-        return True
 
     def _send_snapshot(self, member: int, progress: Progress) -> bool:
         """Send the newest snapshot, unless nobody listens, the member is not in it yet, or the log starts after it.
@@ -332,7 +366,7 @@ class Leadership:
         snapshot = self._log.stored.snapshot
         if not progress.recently_active:
             return False
-        min_index = max(progress.match_index, self._log.first_index - 1, 1)
+        min_index = max(progress.match_index, self._log.oldest_index - 1, 1)
         if member not in snapshot.configuration.members or snapshot.index < min_index:
             self.checkpoint_wanted = True
             return False
@@ -363,7 +397,7 @@ class Leadership:
             progress.become_replicate()
         elif progress.mode is Mode.SNAPSHOT:
             # Not only when it reached the snapshot's index: whatever connects its log to ours is enough.
-            if progress.match_index + 1 >= self._log.first_index:
+            if progress.match_index + 1 >= self._log.oldest_index:
                 progress.become_replicate()
         else:
             progress.window.free_to(response.index)
@@ -386,8 +420,12 @@ class Leadership:
             if new == self._raft.id:
                 self.progress[new].acknowledged(self._log.stable_index)
 
-    def _check_snapshots(self) -> None:
+    def _check_followers(self) -> None:
         for progress in self.progress.values():
+            if progress.match_index < self._log.last_index:
+                progress.idle_ticks += 1
+            if progress.mode is Mode.REPLICATE and progress.match_index + 1 >= self._log.first_index:
+                progress.is_catching_up = False
             if progress.mode is Mode.SNAPSHOT:
                 progress.snapshot_ticks += 1
                 if progress.snapshot_ticks >= self._options.snapshot_ticks:

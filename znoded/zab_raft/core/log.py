@@ -29,9 +29,15 @@ class RaftLog:
 
     @property
     def first_index(self) -> int:
-        """The first entry that is still there; its predecessor's term is known."""
+        """The first entry that is in memory."""
         snapshot = self.unstable.snapshot
         return snapshot.index + 1 if snapshot else self.stored.first_index
+
+    @property
+    def oldest_index(self) -> int:
+        """The first entry that is still there, if only on disk; its predecessor's term is known."""
+        snapshot = self.unstable.snapshot
+        return snapshot.index + 1 if snapshot else self.stored.oldest_index
 
     @property
     def last_term(self) -> int:

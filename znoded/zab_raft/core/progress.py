@@ -36,6 +36,12 @@ class Progress:
         self._probed_index = 0
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
+        #: It needed a snapshot or entries from the disk, and has not reached those in memory since.
+        self.is_catching_up = False
+        #: It was sent a snapshot, and has acknowledged nothing since: loading one takes as long as it takes.
+        self._is_installing = False
+        #: For so long it has lacked entries and come no nearer to them.
+        self.idle_ticks = 0
         self.recently_active = recently_active
         #: It has not answered for a whole election timeout, though its connection may stand.
         self.is_silent = False
@@ -65,6 +71,8 @@ class Progress:
         """The member answered something."""
         self.recently_active = True
         self.is_silent = False
+        if self._is_installing:
+            self.idle_ticks = 0
 
     def check_storing(self, last_index: int, heartbeats: int) -> None:
         """An election timeout has passed, with so many heartbeats; the leader's log ends at `last_index`."""
@@ -94,10 +102,13 @@ class Progress:
     def become_snapshot(self, index: int) -> None:
         self._become(Mode.SNAPSHOT, index + 1)
         self.pending_snapshot = index
+        self.is_catching_up = self._is_installing = True
+        self.idle_ticks = 0
 
     def snapshot_failed(self) -> None:
         """The snapshot under way did not arrive, as far as is known."""
         self.pending_snapshot = 0
+        self._is_installing = False
         self.become_probe()
 
     def sent(self, last_index: int, size_bytes: int, commit: int) -> None:
@@ -120,7 +131,8 @@ class Progress:
         if index <= self.match_index:
             return False
         self.match_index = index
-        self.is_stalled = self._owes_entries = False
+        self.is_stalled = self._owes_entries = self._is_installing = False
+        self.idle_ticks = 0
         self.next_index = max(self.next_index, index + 1)
         self.paused = False
         return True

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import count
+from operator import itemgetter
 
 from znoded.zab_raft.core.errors import InvariantBroken
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, EntryKind, Snapshot, entries_from_rows
@@ -13,7 +15,8 @@ class StoredLog:
     """Durable entries without a gap, from some first one to the last, and the newest durable snapshot.
 
     The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
-    least as far as that, unless `evict` has dropped newer entries: those are on disk only.
+    least as far as that, unless `evict` has dropped newer entries: those are on disk only, from `oldest_index` on,
+    and only their terms are kept here.
 
     Applied entries are kept as columns: there are hundreds of thousands, needed only for a member that lags, and a
     garbage collection would pause to look at each `Entry`.
@@ -32,6 +35,16 @@ class StoredLog:
         return self._base_index + 1
 
     @property
+    def oldest_index(self) -> int:
+        """The first entry that can be read from the disk."""
+        return self._term_runs[0][0] + 1
+
+    @property
+    def term_runs(self) -> list[tuple[int, int]]:
+        """The first index and the term of each run of equal terms, up to the entries in memory."""
+        return list(self._term_runs)
+
+    @property
     def last_index(self) -> int:
         return self._applied_index + len(self._unapplied)
 
@@ -43,7 +56,8 @@ class StoredLog:
         place = index - self._base_index
         if place > 0:
             return self._terms[place - 1]
-        return self._base_term if place == 0 else None
+        runs = bisect_right(self._term_runs, index, key=itemgetter(0))
+        return self._term_runs[runs - 1][1] if runs else None
 
     def slice(self, first_index: int, end_index: int) -> list[Entry]:
         """The entries from `first_index` to before `end_index`."""
@@ -97,7 +111,7 @@ class StoredLog:
         """A snapshot became durable and replaces the whole log."""
         self.snapshot = snapshot
         self._base_index = self._applied_index = snapshot.index
-        self._base_term = snapshot.term
+        self._term_runs = [(snapshot.index, snapshot.term)]
         self._terms: list[int] = []
         self._kinds: list[EntryKind] = []
         self._data: list[bytes] = []
@@ -108,16 +122,25 @@ class StoredLog:
         """A newer snapshot of this log became durable; entries before `keep_from` need not be kept."""
         if snapshot.index < self.snapshot.index:
             raise InvariantBroken(f"a snapshot of {snapshot.index} is older than the one of {self.snapshot.index}")
-        if snapshot.index >= self._base_index and self.term(snapshot.index) != snapshot.term:
+        if snapshot.index >= self.oldest_index - 1 and self.term(snapshot.index) != snapshot.term:
             raise InvariantBroken(f"a snapshot of {snapshot.index} in term {snapshot.term} is none of this log")
         self.snapshot = snapshot
         self.applied_to(snapshot.index)
-        self._drop_to(min(keep_from - 1, snapshot.index))
+        self.forget_to(min(keep_from - 1, snapshot.index))
+
+    def forget_to(self, index: int) -> None:
+        """The entries up to `index`, which is applied, cannot be read any more."""
+        term = self.term(index)
+        if term is not None:
+            self._drop_to(index)
+            self._term_runs = [(index, term), *(run for run in self._term_runs if run[0] > index)]
 
     def _drop_to(self, base: int) -> None:
         if base > self._base_index:
             gone = base - self._base_index
-            self._base_index, self._base_term = base, self._terms[gone - 1]
+            while (place := bisect_right(self._terms, self._term_runs[-1][1])) < gone:
+                self._term_runs.append((self.first_index + place, self._terms[place]))
+            self._base_index = base
             self._applied_bytes -= _size_bytes(self._data[:gone])
             del self._terms[:gone], self._kinds[:gone], self._data[:gone]
 

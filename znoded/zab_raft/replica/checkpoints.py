@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Generator
 from typing import Any
 
@@ -9,6 +10,7 @@ from twisted.internet.defer import Deferred, inlineCallbacks
 
 from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.evidence import keep_evidence
@@ -17,7 +19,7 @@ from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.timings import Timings
-from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer, Increment
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log_thread import LogThread
@@ -87,24 +89,38 @@ class Checkpoints:
 
     def _checkpoint_stored(self, snapshot: Snapshot) -> None:
         self._timings.checkpoint_stored(snapshot.index)
-        needed = self._needed_indexes()
-        keep_from = self._retention.keep_from(snapshot.index, min(needed.values(), default=snapshot.index + 1))
+        followers = self._followers()
+        needed = {raft_id: progress.needed_index for raft_id, progress in followers.items()}
+        advancing = min((each.needed_index for each in followers.values() if self._advances(each)), default=None)
+        keep_from = self._retention.keep_from(
+            snapshot.index, min(needed.values(), default=snapshot.index + 1), advancing
+        )
         for raft_id, index in needed.items():
             if index < keep_from:
                 self._events.fell_behind(raft_id)
         self._life.guarded(self._node.compact, snapshot, keep_from)
-        self._log_thread.forget(keep_from - 1)
+        # Also what could not be read, which the next start must not meet.
+        readable_from = min(self._node.raft.log.stored.oldest_index, snapshot.index + 1)
+        self._log_thread.forget(max(keep_from, readable_from) - 1)
+        if advancing is not None and advancing <= snapshot.index and not self._life.failed:
+            checkpoint_file = os.path.join(self._store.path, DATA_FILE)
+            self.checkpointer.in_thread(self._retention.measure_room, self._directory.log_path, checkpoint_file)
         self._wake()  # a member may have waited for it
 
-    def _needed_indexes(self) -> dict[int, int]:
-        """What is still to be sent to members that are there, by raft id, as far as it is in the log.
+    def _followers(self) -> dict[int, Progress]:
+        """The members for which the log is kept, by raft id. None at a disk that is full.
 
-        None at a disk that is full.
+        One that is catching up does not lose it with its connection: a slow link may be a bad one too.
         """
         node = self._node
-        first_index = node.first_index if self._disk.has_room else node.last_index + 1
+        oldest_index = node.raft.log.oldest_index if self._disk.has_room else node.last_index + 1
         return {
-            raft_id: progress.needed_index
+            raft_id: progress
             for raft_id, progress in node.progress.items()
-            if raft_id != node.id and progress.needed_index >= first_index and self._members.is_connected(raft_id)
+            if raft_id != node.id
+            and progress.needed_index >= oldest_index
+            and (self._members.is_connected(raft_id) or (progress.is_catching_up and self._advances(progress)))
         }
+
+    def _advances(self, progress: Progress) -> bool:
+        return progress.idle_ticks < self._node.raft.options.snapshot_ticks

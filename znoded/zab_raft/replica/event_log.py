@@ -110,12 +110,22 @@ class EventLog:
     def _leaderless_ms(self) -> int:
         return round((self._seconds() - self._leaderless_since_s) * 1000)
 
+    def cannot_checkpoint(self) -> None:
+        """This leader tries to hand over."""
+        text = "the checkpoint cannot be written: handing the leadership over. Check the disk"
+        self._elections.warn(text, event="checkpoint_handover")
+
     # ---- snapshots
 
     def fell_behind(self, raft_id: int) -> None:
         """The log no longer has what a follower needs."""
         text = "member {member} is too far behind the log and needs a snapshot"
         self._snapshots.warn(text, event="snapshot_needed", member=self._number_of(raft_id))
+
+    def log_unreadable(self, raft_id: int, why: str) -> None:
+        """What a follower needs cannot be read from the log on disk."""
+        text = "cannot read the log for member {member}, which gets a snapshot instead: {why}. Check the disk"
+        self._snapshots.warn(text, event="log_unreadable", member=self._number_of(raft_id), why=why)
 
     def snapshot_started(self, raft_id: int, index: int) -> None:
         """This leader begins to send one."""

@@ -10,7 +10,6 @@ from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
 from znoded.zab_raft.peers.bootstrap import Table
-from znoded.zab_raft.replica.retention import CATCHING_UP_FACTOR
 from znoded.zab_raft.storage.options import StorageOptions
 
 #: About how much is applied in one go, which takes some milliseconds: everybody waits for that.
@@ -35,7 +34,7 @@ class CellOptions:
     """`roster` and `table` are the members in the configuration, with which a cell is founded; none if standalone.
 
     Of the log, `log_tail_bytes` before the checkpoint are kept for members that lag, in memory too. However far
-    the checkpoint is behind, memory holds only `log_backlog_bytes` more of applied entries than those members may need.
+    the checkpoint is behind, memory holds only `log_backlog_bytes` more of applied entries; the rest is read from disk.
     """
 
     storage: StorageOptions
@@ -82,5 +81,5 @@ class CellOptions:
             election_ticks=max(2, self.election_ms // self.heartbeat_ms),
             snapshot_ticks=max(100, SNAPSHOT_MS // self.heartbeat_ms),
             applying_bytes=STANDALONE_APPLYING_BYTES if self.standalone else APPLYING_BYTES,
-            applied_bytes=CATCHING_UP_FACTOR * self.tail_bytes + self.log_backlog_bytes,
+            applied_bytes=self.tail_bytes + self.log_backlog_bytes,
         )

@@ -1,0 +1,93 @@
+"""Serving followers from the log on disk: the core says who needs entries that left memory, and a thread reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.threads import deferToThreadPool
+from twisted.python.failure import Failure
+from twisted.python.threadpool import ThreadPool
+
+from znoded.net.reactor_types import Reactor
+from znoded.zab_raft.core.leadership import Leadership
+from znoded.zab_raft.core.messages import Entry
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.storage.log_reader import LogReader
+
+
+class LogCatchUp:
+    """One read at a time for each follower. `wake()` asks for a turn of the `ReadyLoop` soon.
+
+    The pool is not the checkpoint's: that one may verify for minutes, or hang with its disk.
+    """
+
+    def __init__(
+        self,
+        reactor: Reactor,
+        node: Node,
+        life: Lifecycle,
+        log_path: str,
+        pool: ThreadPool,
+        events: EventLog,
+        wake: Callable[[], None],
+    ) -> None:
+        self._reactor = reactor
+        self._node = node
+        self._life = life
+        self._log_path = log_path
+        self._pool = pool
+        self._events = events
+        self._wake = wake
+        self._readers: dict[int, LogReader] = {}
+        self._reading: set[int] = set()
+
+    def start(self) -> None:
+        self._pool.start()
+
+    def stop(self) -> None:
+        self._pool.stop()
+
+    def tick(self) -> None:
+        """Drop the readers that are of no more use; each holds a record."""
+        following = self._node.progress
+        self._readers = {
+            raft_id: reader
+            for raft_id, reader in self._readers.items()
+            if raft_id in following and following[raft_id].next_index < self._node.first_index
+        }
+
+    def read_wanted(self, leadership: Leadership) -> None:
+        """Begin the reads that the core has asked for."""
+        wanted, leadership.entries_wanted = leadership.entries_wanted, set()
+        stored = self._node.raft.log.stored
+        for raft_id in sorted(wanted - self._reading):
+            progress = leadership.progress.get(raft_id)
+            if progress is None or not stored.oldest_index <= progress.next_index < stored.first_index:
+                continue
+            reader = self._readers.get(raft_id)
+            if reader is None or reader.next_index != progress.next_index:
+                reader = self._readers[raft_id] = LogReader(self._log_path, progress.next_index)
+            self._reading.add(raft_id)
+            arguments = stored.first_index, self._node.raft.options.message_bytes, stored.term_runs
+            reading = deferToThreadPool(self._reactor, self._pool, reader.read, *arguments)
+            reading.addBoth(self._was_read, raft_id, reader)
+
+    def _was_read(self, result: list[Entry] | Failure, raft_id: int, reader: LogReader) -> None:
+        """Committed entries are the same in every term, so it does not matter which leadership asked."""
+        self._reading.discard(raft_id)
+        leadership = self._node.raft.leadership
+        if self._life.failed or leadership is None:
+            return
+        if not isinstance(result, Failure):
+            self._life.guarded(leadership.entries_read, raft_id, result)
+        elif isinstance(result.value, LogDamaged | OSError):
+            self._readers.pop(raft_id, None)
+            if reader.next_index >= self._node.raft.log.oldest_index:  # else a checkpoint has removed it meanwhile
+                self._events.log_unreadable(raft_id, str(result.value))
+                self._life.guarded(leadership.entries_unreadable, reader.next_index)
+        else:
+            self._life.fail(result.value or RuntimeError("cannot read the log"))
+        self._wake()

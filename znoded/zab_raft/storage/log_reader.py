@@ -1,0 +1,139 @@
+"""Reading committed entries back from the log while it is written, for a follower that needs more than memory has.
+
+Everything here blocks. Files are read and not mapped: a page fault would stop the reactor's thread too, and an I/O
+error, or a segment that is reused meanwhile, would end the process.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Iterator
+
+from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry
+from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.increment import give_way
+from znoded.zab_raft.storage.segment import (
+    HEADER_BYTES,
+    RECORD_BYTES,
+    Header,
+    Record,
+    decode_record,
+    record_bytes,
+    segment_name,
+    sequence_of,
+)
+
+BUFFER_BYTES = 1 << 20
+#: About a millisecond of work.
+RECORDS_PER_TURN = 256
+
+
+class LogReader:
+    """Reads on from `first_index`, and keeps no file open between two calls.
+
+    The log also holds entries that were replaced later. `term_runs` tell them apart: the first index and the term of
+    each run of equal terms, as the core has them.
+    """
+
+    def __init__(self, path: str, first_index: int) -> None:
+        #: Where the next call begins.
+        self.next_index = first_index
+        self._path = path
+        self._place: tuple[int, int] | None = None  # the segment and the offset of the next record
+        self._log_end = first_index  # behind the last record, whose entries may have been replaced
+        self._unread: deque[Entry] = deque()  # of the last record
+
+    def read(self, end_index: int, most_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
+        """At least one entry before `end_index`; of several, no more than `most_bytes`.
+
+        Raises `LogDamaged` or `OSError`; `next_index` is then the entry that cannot be read.
+        """
+        entries: list[Entry] = []
+        records, runs = self._records(), deque(term_runs)
+        while self.next_index < end_index:
+            while len(runs) > 1 and runs[1][0] <= self.next_index:
+                runs.popleft()
+            if not self._unread:
+                self._unread += next(records).entries()
+                continue
+            entry = self._unread[0]
+            if (entry.index, entry.term) == (self.next_index, runs[0][1]):
+                most_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
+                if entries and most_bytes < 0:
+                    break
+                entries.append(entry)
+                self.next_index += 1
+            self._unread.popleft()
+        return entries
+
+    def _records(self) -> Iterator[Record]:
+        """Never ends: what is asked for was durable, so it lies before the end of the log."""
+        sequence, offset = self._place or (self._first_segment(), HEADER_BYTES)
+        while True:
+            for count, record in enumerate(_records_of(_path_of(self._path, sequence), offset), 1):
+                offset += record.end - record.offset
+                self._place = sequence, offset
+                self._log_end = record.first_index + len(record.commands)
+                yield record
+                if count % RECORDS_PER_TURN == 0:
+                    give_way()
+            following = _path_of(self._path, sequence + 1)
+            if not os.path.exists(following) or _header_of(following).first_index > self._log_end:
+                raise LogDamaged(f"{_path_of(self._path, sequence)} is damaged at offset {offset}")
+            sequence, offset = sequence + 1, HEADER_BYTES
+
+    def _first_segment(self) -> int:
+        sequence = _segment_with(self._path, self.next_index)
+        if sequence is None:
+            raise LogDamaged(f"{self._path} has no segment with index {self.next_index}")
+        return sequence
+
+
+def trim_log(path: str, checkpoint_index: int, tail_bytes: int, files: Files) -> None:
+    """Before a start reads the log into memory: remove the segments that were only kept for a follower.
+
+    Those of `tail_bytes` stay, and one more, before the one with the checkpoint's last entry. Raises `OSError`.
+    """
+    try:
+        newest = _segment_with(path, checkpoint_index) or 0
+    except LogDamaged:
+        return  # reading the log reports it
+    older = [sequence for sequence in _sequences(path) if sequence < newest]
+    while older and tail_bytes >= 0:
+        tail_bytes -= os.path.getsize(_path_of(path, older.pop()))
+    for sequence in older:
+        files.remove(_path_of(path, sequence))
+
+
+def _segment_with(path: str, index: int) -> int | None:
+    """The newest segment that begins at or before an index: whatever older ones have there was replaced."""
+    newest_first = reversed(_sequences(path))
+    return next((each for each in newest_first if _header_of(_path_of(path, each)).first_index <= index), None)
+
+
+def _sequences(path: str) -> list[int]:
+    return sorted(number for name in os.listdir(path) if (number := sequence_of(name)) is not None)
+
+
+def _path_of(path: str, sequence: int) -> str:
+    return os.path.join(path, segment_name(sequence))
+
+
+def _header_of(path: str) -> Header:
+    with open(path, "rb") as file:
+        return Header.decode(file.read(HEADER_BYTES), path)
+
+
+def _records_of(path: str, offset: int) -> Iterator[Record]:
+    """From an offset to the first record that is not valid."""
+    salt = _header_of(path).salt
+    with open(path, "rb", buffering=BUFFER_BYTES) as file:
+        left_bytes = os.fstat(file.fileno()).st_size - file.seek(offset)
+        while RECORD_BYTES <= (size_bytes := record_bytes(head := file.read(RECORD_BYTES), 0, salt)) <= left_bytes:
+            record = decode_record(head + file.read(size_bytes - RECORD_BYTES), 0, salt, path)
+            if record is None:
+                return
+            left_bytes -= size_bytes
+            yield record
