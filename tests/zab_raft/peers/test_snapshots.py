@@ -22,8 +22,10 @@ from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.incoming_state import IncomingState
+from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import Part, encode_chunk, encode_header, encode_part
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
+from znoded.zab_raft.storage.increment import PORTION_ITEMS
 
 Make = Callable[..., Member]
 Tables = dict[bytes, dict[bytes, bytes]]
@@ -427,6 +429,52 @@ def test_a_state_of_another_index_is_not_taken_for_the_one_announced(tmp_path: P
     state = IncomingState(str(tmp_path), 40, 3, bytes(16))
     with pytest.raises(JuteError, match="the snapshot of index 40 holds the state of index 0"):
         state.finish()
+
+
+def test_a_verification_tells_its_steps_and_one_that_is_cut_short_loses_nothing(tmp_path: Path) -> None:
+    def stop() -> None:
+        raise InterruptedError
+
+    checkpoint = filled(tmp_path / "state", nodes=5_000)
+    state = IncomingState(str(tmp_path / "incoming"), 40, 3, bytes(16))
+    state.write([chunk[4:] for chunk in iter(ChunkReader(checkpoint.source()).next, None)])
+    state._on_step = stop
+    with pytest.raises(InterruptedError):
+        state.finish()
+    state.close()
+    steps = []
+    again = IncomingState(str(tmp_path / "incoming"), 40, 3, bytes(16), on_step=lambda: steps.append(None))
+    assert again.key
+    again.finish()
+    assert len(steps) > 5_000 // PORTION_ITEMS
+    checkpoint.close()
+
+
+def test_a_pause_of_the_rate_limit_is_no_lack_of_progress(loop: Loop, member: Make, tmp_path: Path) -> None:
+    leader, lagging = member(1, snapshot_bytes_per_second=1), member(2)
+    connect(loop, leader, lagging)
+    checkpoint = filled(tmp_path / "state", nodes=1)
+    leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
+    stream = leader.peers._streams[2]
+    loop.run_until(lambda: stream._stored_bytes)
+    stream._progressed_s -= 1_000
+    stream._deadline.cancel()
+    stream._check_progress()
+    assert not delivered(leader)
+    checkpoint.close()
+
+
+def test_a_snapshot_that_the_member_finds_damaged_is_not_sent_for_ever(
+    loop: Loop, pair: tuple[Member, Member], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, _lagging = pair
+    monkeypatch.setattr(IncomingState, "_fault", lambda _state: "is damaged")
+    checkpoint = filled(tmp_path / "state", nodes=1)
+    with capturedLogs():
+        leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
+        loop.run_until(lambda: delivered(leader))
+    assert delivered(leader) == [False]
+    checkpoint.close()
 
 
 def test_an_unreadable_state_on_its_way_in_is_begun_anew(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ Everything here blocks, and runs in a thread; it lets the reactor have the inter
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from struct import Struct
 from typing import Any
@@ -32,9 +32,20 @@ class IncomingState:
 
     `table` and `key` are the last key that is durable; both are empty at the beginning. Anything of another snapshot is
     thrown away. All methods raise lmdb.Error or OSError when the disk does not do its part.
+
+    `on_step()` is called whenever `write` or `finish` advances. If it raises, the call ends and can be repeated.
     """
 
-    def __init__(self, path: str, index: int, term: int, incarnation: bytes, files: Files | None = None) -> None:
+    def __init__(
+        self,
+        path: str,
+        index: int,
+        term: int,
+        incarnation: bytes,
+        files: Files | None = None,
+        on_step: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_step = on_step
         self._path = path
         self._index = index
         self._term = term
@@ -60,7 +71,11 @@ class IncomingState:
         last_table, last_items = chunks[-1]
         while True:
             try:
-                filled = [(self._handle(table), items) for table, items in chunks if items]
+                filled = []
+                for table, items in chunks:
+                    self._on_step()  # a new table takes two syncs
+                    if items:
+                        filled.append((self._handle(table), items))
                 progress = self._handle(_PROGRESS)
                 with self._environment.begin(write=True) as transaction:
                     for table, items in filled:
@@ -77,11 +92,11 @@ class IncomingState:
 
         Raises JuteError, and keeps nothing, if it is damaged or not the announced one.
         """
-        with self._environment.begin(write=True) as transaction:
-            transaction.drop(self._handle(_PROGRESS))
         if fault := self._fault():
             self._discard()
             raise JuteError(f"the snapshot of index {self._index} {fault}")
+        with self._environment.begin(write=True) as transaction:  # only now: a verification may be cut short
+            transaction.drop(self._handle(_PROGRESS))
         self._environment.sync(True)
         self.close()
         self._files.sync_directory(self._path)
@@ -93,7 +108,7 @@ class IncomingState:
     def _fault(self) -> str:
         """The chunks' checksums cover the way here, but not the sender's disk, and older senders verify nothing."""
         try:
-            with closing(CheckpointSource(self._environment)) as source:
+            with closing(CheckpointSource(self._environment, self._on_step)) as source:
                 if (source.index, source.term) != (self._index, self._term):
                     return f"holds the state of index {source.index}"
                 verify_tables(source)

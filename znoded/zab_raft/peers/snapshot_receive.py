@@ -29,8 +29,14 @@ from znoded.zab_raft.peers.snapshot_wire import (
 ANSWERS_BYTES_LIMIT = 1 << 20
 #: Has to hold the sender's `WINDOW_BYTES` and one more chunk of `CHUNK_BYTES_LIMIT`.
 WAITING_BYTES_LIMIT = 64 << 20
+#: How often the sender is told that the work advances, if it does. Far below its `GIVE_UP_S`.
+REPORT_S = 2.0
 
 log = Logger()
+
+
+class _Stopped(Exception):
+    """Ends the thread's work for a connection that is gone: the next one waits for the thread."""
 
 
 class SnapshotTaker(Protocol):
@@ -64,19 +70,41 @@ class SnapshotReceiver:
         self._state: IncomingState | None = None
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
-        self._stored = 0
+        self._stored = self._durable = 0
+        self._advanced = False
         self._working = False
         self._at_end = False
         self._over = False
         connection.open(ANSWERS_BYTES_LIMIT, CHUNK_BYTES_LIMIT, self._received)
+        connection.on_bytes = self._bytes_arrived
+        self._timer = reactor.callLater(REPORT_S, self._report)
 
     def stop(self) -> None:
         """Take no more; what is durable is kept for the next try."""
+        if self._timer.active():
+            self._timer.cancel()
         if not self._over:
             self._over = True
             self._waiting.clear()
             self._connection.close()
             self._pool.callInThread(self._close)
+
+    def _bytes_arrived(self, _size_bytes: int) -> None:
+        self._advanced = True
+
+    def _stepped(self) -> None:
+        """In the thread."""
+        if self._over:
+            raise _Stopped
+        self._advanced = True
+
+    def _report(self) -> None:
+        if self._over:
+            return
+        self._timer = self._reactor.callLater(REPORT_S, self._report)
+        if self._advanced and self._message is not None:
+            self._advanced = False
+            self._connection.send(encode_stored(self._durable))
 
     def _received(self, payload: bytes) -> None:
         part = part_of(payload)
@@ -127,7 +155,8 @@ class SnapshotReceiver:
             self._work(cast(IncomingState, self._state).finish, self._finished)
 
     def _written(self) -> None:
-        self._connection.send(encode_stored(self._stored))
+        self._durable = self._stored
+        self._connection.send(encode_stored(self._durable))
         self._write()
 
     def _finished(self) -> None:
@@ -159,7 +188,7 @@ class SnapshotReceiver:
         self.stop()
 
     def _open(self, index: int, term: int, incarnation: bytes) -> None:
-        self._state = IncomingState(self._path, index, term, incarnation)
+        self._state = IncomingState(self._path, index, term, incarnation, on_step=self._stepped)
 
     def _close(self) -> None:
         if self._state is not None:

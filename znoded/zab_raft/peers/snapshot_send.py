@@ -12,9 +12,11 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
+from znoded.feature_level import Level
 from znoded.jute.primitives import JuteError
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
+from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled
 from znoded.zab_raft.peers.link import Backoff
@@ -40,6 +42,11 @@ ANSWER_BYTES_LIMIT = 4096
 QUEUE_BYTES_LIMIT = 64 << 20
 #: Without a sign of progress.
 GIVE_UP_S = 20.0
+#: After so many connections in a row on which nothing was stored, only a stored chunk is a sign of progress.
+FRUITLESS_CONNECTIONS = 5
+#: A member of 0.4 is silent while a chunk arrives and while it verifies. It gets the time that these rates need.
+SLOWEST_LINK_BYTES_PER_S = 2 << 10
+SLOWEST_VERIFICATION_BYTES_PER_S = 128 << 10
 
 log = Logger()
 
@@ -83,6 +90,11 @@ class ChunkReader:
         """Go on behind this key; the beginning is two empty ones."""
         self._left = [each for each in self._tables if each >= table]
         self._key = key
+
+    @property
+    def position(self) -> tuple[bytes, bytes]:
+        """The table and the last key of the chunk that `next` has returned."""
+        return self._left[0], self._key
 
     def next(self) -> bytes | None:
         """The next chunk as a frame; None behind the last one."""
@@ -147,7 +159,10 @@ class SnapshotStream:
         self._unstored_sizes_bytes: deque[int] = deque()  # of the chunks sent and not stored yet, oldest first
         self._next_send_s = 0.0
         self._over = False
-        self._deadline = reactor.callLater(GIVE_UP_S, self._give_up)
+        self._stored_bytes = 0
+        self._fruitless_connections = 0
+        self._progressed_s = reactor.seconds()
+        self._deadline = reactor.callLater(GIVE_UP_S, self._check_progress)
 
     def start(self) -> None:
         """Dial, and stream until it is there."""
@@ -180,7 +195,9 @@ class SnapshotStream:
 
     def _answered(self, payload: bytes) -> None:
         part = part_of(payload)
-        if part is Part.POSITION:
+        if part is Part.POSITION and self._stored_bytes and decode_position(payload) == (b"", b""):
+            self._finish(False)  # it has discarded all, perhaps as damaged: a newer checkpoint is of more use
+        elif part is Part.POSITION:
             self._seek, self._read_all = decode_position(payload), False
             self._sent_chunks = 0
             self._unstored_sizes_bytes.clear()
@@ -192,9 +209,13 @@ class SnapshotStream:
                 self._pump()
         elif part is Part.STORED:
             unstored_chunks = max(0, self._sent_chunks - decode_stored(payload))
-            while len(self._unstored_sizes_bytes) > unstored_chunks:
-                self._unstored_sizes_bytes.popleft()
-            self._progressed()
+            if len(self._unstored_sizes_bytes) > unstored_chunks:
+                while len(self._unstored_sizes_bytes) > unstored_chunks:
+                    self._stored_bytes += self._unstored_sizes_bytes.popleft()
+                self._progressed()
+            elif self._fruitless_connections < FRUITLESS_CONNECTIONS:  # a chunk arrives, or all is being verified
+                self._progressed_s = self._reactor.seconds()
+                self._events.snapshot_progressed(self._message.to)
         elif part is Part.DONE:
             self._finish(True)
         elif part is Part.REFUSED:
@@ -205,7 +226,7 @@ class SnapshotStream:
 
     def _progressed(self) -> None:
         self._backoff.reset()
-        self._deadline.reset(GIVE_UP_S)
+        self._progressed_s, self._fruitless_connections = self._reactor.seconds(), 0
         self._events.snapshot_progressed(self._message.to)
         self._pump()
 
@@ -257,13 +278,16 @@ class SnapshotStream:
         if self._over:
             self._source.close()
             return
-        log.failure(
-            "cannot read the checkpoint for the snapshot to raft id {raft_id}", failure, raft_id=self._message.to
-        )
+        text = "cannot read the checkpoint for the snapshot to raft id {raft_id}: {error}"
+        if failure.check(CheckpointFailed):
+            log.error(text, raft_id=self._message.to, error=failure.value)
+        else:
+            log.failure(text, failure, raft_id=self._message.to, error=failure.value)
         self._finish(False)
 
     def _lost(self) -> None:
         self._connection = None
+        self._fruitless_connections += 1
         if not self._over:
             self._try_again()
 
@@ -274,6 +298,24 @@ class SnapshotStream:
         if self._pause is not None and self._pause.active():
             self._pause.cancel()
         self._pause = self._reactor.callLater(self._backoff.next_s(), self.start)
+
+    def _check_progress(self) -> None:
+        left_s = self._silent_until_s() + GIVE_UP_S - self._reactor.seconds()
+        if left_s > 0:
+            self._deadline = self._reactor.callLater(min(left_s, GIVE_UP_S), self._check_progress)
+        else:
+            self._give_up()
+
+    def _silent_until_s(self) -> float:
+        """Until when no sign of progress is to be expected: the rate limit holds a chunk back, or the member is old."""
+        if self._fruitless_connections >= FRUITLESS_CONNECTIONS:
+            return self._progressed_s
+        until_s = max(self._progressed_s, self._next_send_s)
+        if self._connection is None or self._connection.versions.supported >= Level.HEALING:
+            return until_s
+        if self._unstored_sizes_bytes:
+            return until_s + self._unstored_sizes_bytes[0] / SLOWEST_LINK_BYTES_PER_S
+        return until_s + self._stored_bytes / SLOWEST_VERIFICATION_BYTES_PER_S
 
     def _give_up(self) -> None:
         log.warn("the snapshot transfer to raft id {raft_id} timed out; aborting it", raft_id=self._message.to)

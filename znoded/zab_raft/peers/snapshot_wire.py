@@ -8,6 +8,9 @@
       end                                        ->
                                                  <-  done
 
+While a chunk arrives, and while the member writes or verifies, it repeats its last `stored` as a sign of progress.
+Every release takes that for one; members of 0.4 and older do not send it.
+
 All are frames of a kind byte and what belongs to it. A chunk is its table and the lengths of its keys and values, then
 the bytes of all keys, then those of all values; its checksum covers all of it.
 """

@@ -8,15 +8,12 @@ Everything here blocks.
 
 from __future__ import annotations
 
-import errno
 import hashlib
 import json
-import shutil
-import tempfile
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
-from typing import BinaryIO, NamedTuple
+from contextlib import closing
+from typing import NamedTuple
 
 import lmdb
 
@@ -27,11 +24,11 @@ from znoded.zab_raft.peers.identity import INCARNATION_BYTES
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import CHUNK_BYTES_LIMIT, FRAME_LENGTH_BYTES, Part, encode_part
+from znoded.zab_raft.replica.spool import SpoolingSource
 from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES, CheckpointSource
 
 TITLE = b"znoded backup\n"
 FORMAT = b"format 1\n"
-SPOOL_PIECE_BYTES = 1 << 18
 MAX_HEADER_BYTES = 64 * 1024
 _END = bytes([Part.END])
 
@@ -55,76 +52,43 @@ class Header(NamedTuple):
 
 
 class ArchiveWriter:
-    """The archive of a verified checkpoint, piece by piece, for a reader of any speed. Any thread may use it.
-
-    It is read straight from the checkpoint until that asks to be released. Then the rest is spooled to a file without a
-    name, which goes with the process.
-    """
+    """The archive of a verified checkpoint, piece by piece, for a reader of any speed. Any thread may use it."""
 
     def __init__(self, source: CheckpointSource, header: Header) -> None:
         """Reads the source once, for `size_bytes`."""
         self.header = header
-        self._source = source
+        self._source = SpoolingSource(source)
         self._head = TITLE + FORMAT + frame(json.dumps(header._asdict()).encode())
         self._pieces = self._write()
-        self._spool: BinaryIO | None = None
         self._failure = ""
         self._lock = threading.Lock()
-        self.size_bytes = self._read_bytes = 0
-        end_bytes = len(encode_part(Part.END, hashlib.sha256().digest()))
-        with self._lock:
-            source.on_release_request(self._release)
-            self.size_bytes = len(self._head) + sum(map(len, iter(ChunkReader(source).next, None))) + end_bytes
+        self._chunks_bytes = sum(map(len, iter(ChunkReader(self._source).next, None)))
+        self.size_bytes = len(self._head) + self._chunks_bytes + len(encode_part(Part.END, hashlib.sha256().digest()))
 
     def next(self) -> bytes:
         """The next piece; empty after the last. Raises CheckpointFailed."""
         with self._lock:
+            self._failure = self._failure or self._source.failure
             if not self._failure:
                 try:
-                    piece = self._spool.read(SPOOL_PIECE_BYTES) if self._spool else next(self._pieces, b"")
-                except (CheckpointFailed, OSError, lmdb.Error) as error:
+                    return next(self._pieces, b"")
+                except CheckpointFailed as error:
                     self._failure = str(error)
-                else:
-                    self._read_bytes += len(piece)
-                    return piece
             raise CheckpointFailed(self._failure)
 
     def close(self) -> None:
-        """Release the checkpoint and the spool."""
-        self._source.close()  # first, since that ends any spooling
-        with self._lock:
-            self._failure = self._failure or "the backup was given up"
-            self._close_spool()
-
-    def _release(self, grown_bytes: int) -> None:
-        """Neither the spool nor the checkpoint's growth may take more than half of the free space: the log needs it."""
-        with self._lock:
-            try:
-                left_bytes = self.size_bytes - self._read_bytes
-                free_bytes = shutil.disk_usage(self._source.path).free
-                if 2 * left_bytes <= free_bytes:
-                    self._spool = tempfile.TemporaryFile(dir=self._source.path)  # noqa: SIM115
-                    self._spool.writelines(self._pieces)
-                    self._spool.seek(0)
-                elif grown_bytes > free_bytes:
-                    raise OSError(errno.ENOSPC, f"{left_bytes} bytes are left to send and {free_bytes} are free")
-                else:
-                    return
-            except (CheckpointFailed, OSError, lmdb.Error) as error:
-                self._failure = f"its reader is slow, and the rest cannot be kept in {self._source.path}: {error}"
-                self._close_spool()
-            self._source.close()
-
-    def _close_spool(self) -> None:
-        if self._spool:
-            with suppress(OSError):  # a full disk refuses what is still buffered
-                self._spool.close()
+        """Release the checkpoint."""
+        self._failure = self._failure or "the backup was given up"
+        self._source.close()
 
     def _write(self) -> Iterator[bytes]:
         digest = hashlib.sha256(self._head)
         yield self._head
-        for chunk in iter(ChunkReader(self._source).next, None):
+        reader, left_bytes = ChunkReader(self._source), self._chunks_bytes
+        for chunk in iter(reader.next, None):
             digest.update(chunk)
+            left_bytes -= len(chunk)
+            self._source.passed(reader.position, left_bytes)
             yield chunk
         yield encode_part(Part.END, digest.digest())
 

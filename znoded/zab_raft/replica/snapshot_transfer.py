@@ -11,16 +11,17 @@ from twisted.python.failure import Failure
 
 from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
-from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.core.progress import Mode
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.spool import SpoolingSource
 from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.replica.write_queue import Arrival, WriteQueue
-from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
+from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Restart
 from znoded.zab_raft.storage.log_thread import LogThread
@@ -64,6 +65,7 @@ class SnapshotTransfer:
         self.is_replaced = False
         self._arrival: Arrival | None = None
         self._verifying_for: set[int] = set()  # the members that wait for a snapshot to be verified
+        self._sources: dict[int, SpoolingSource] = {}  # by member; a stream closes its source when it ends
 
     # ---- sending
 
@@ -71,7 +73,7 @@ class SnapshotTransfer:
     def send(self, message: InstallSnapshot) -> Generator[Deferred[Any], Any, None]:
         """Stream the checkpoint as it is now, which may be newer than the one the core thought of."""
         if message.to in self._verifying_for:
-            return  # a large one may take longer than the core waits
+            return  # asked for in an earlier term
         self._verifying_for.add(message.to)
         try:
             source, cell = yield self._checkpointer.in_thread(self._open_source)
@@ -88,19 +90,28 @@ class SnapshotTransfer:
         finally:
             self._verifying_for.discard(message.to)
         node = self._node
-        if self._life.failed or (node.role, node.term) != (Role.LEADER, message.term):
+        progress = node.progress.get(message.to)
+        if self._life.failed or progress is None or progress.mode is not Mode.SNAPSHOT:
             source.close()
             return
         snapshot = Snapshot(source.index, source.term, cell.configuration)
         self._events.snapshot_started(message.to, source.index)
-        self._peers.send_snapshot(message._replace(snapshot=snapshot), source)
+        self._sources[message.to] = source
+        self._peers.send_snapshot(message._replace(term=node.term, snapshot=snapshot), source)
 
-    def _open_source(self) -> tuple[CheckpointSource, CellState]:
+    def tick(self) -> None:
+        """The core waits while a snapshot is verified or streamed: only the stream knows whether it advances."""
+        self._sources = {raft_id: source for raft_id, source in self._sources.items() if source.is_open}
+        if leadership := self._node.raft.leadership:
+            for raft_id in (*self._verifying_for, *self._sources):
+                leadership.snapshot_under_way(raft_id)
+
+    def _open_source(self) -> tuple[SpoolingSource, CellState]:
         source = self._store.source()
         cell = CellState.read(source.read)
         if cell is None:
             raise CheckpointFailed(f"the checkpoint at index {source.index} has no cluster metadata")
-        return source, cell
+        return SpoolingSource(source), cell
 
     def progressed(self, raft_id: int) -> None:
         """The member took a part of the snapshot that is streamed to it."""

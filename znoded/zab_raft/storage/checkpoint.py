@@ -108,6 +108,8 @@ class Checkpoint:
         """
         #: What was found to be wrong with it; None again once another checkpoint is in its place.
         self.damage: CheckpointDamaged | None = None
+        #: Grows with each transaction and each portion that is read: long work is not taken for a disk that hangs.
+        self.steps = 0
         self._check_loose = check_loose
         self.path = path
         self.files = files or Files()
@@ -156,6 +158,7 @@ class Checkpoint:
                 self._write(changes, index, term)
             except (lmdb.Error, OSError, StructError) as error:
                 # LMDB refuses to go on after some failures; a new environment starts from the last good transaction.
+                self._release_sources()
                 self._close()
                 raise self._failure("was not written", error) from error
             self.index, self.term = index, term
@@ -234,9 +237,7 @@ class Checkpoint:
                     figures = [transaction.stat(table) for table in self._tables.values()]
             except lmdb.Error as error:
                 raise self._failure("cannot be read", error) from error
-        return sum(
-            each["psize"] * (each["branch_pages"] + each["leaf_pages"] + each["overflow_pages"]) for each in figures
-        )
+        return sum(map(_used_bytes, figures))
 
     def install(self, path: str) -> None:
         """Put the checkpoint in the directory `path` in the place of this one, durably; a crash leaves either, whole.
@@ -291,7 +292,7 @@ class Checkpoint:
             raise CheckpointFailed(f"the checkpoint in {self.path} cannot be completed until disk space is freed")
         try:
             self._open()
-            source = CheckpointSource(self._environment)
+            source = CheckpointSource(self._environment, self._step)
             with ExitStack() as on_error:
                 on_error.callback(source.close)
                 verify_tables(source)
@@ -304,6 +305,9 @@ class Checkpoint:
             raise self._failure("cannot be read", error) from error
         self._sources.add(source)
         return source
+
+    def _step(self) -> None:
+        self.steps += 1
 
     def _failure(self, what: str, error: Exception) -> CheckpointFailed:
         """What to raise for an error of LMDB, the disk or a digest."""
@@ -407,17 +411,21 @@ class Checkpoint:
                         _put(transaction, table, items)
                     position = Position(index, term, digests.seal)
                     transaction.put(POSITION_KEY, position.encode(), db=position_table)
+                self._step()
                 return
             except lmdb.MapFullError:
                 self._grow()
 
     def _grow(self) -> None:
         """Double the map. LMDB takes the old one away, and who reads there must have ended."""
-        for source in list(self._sources):
-            source.ask_to_release(0)
+        self._release_sources()
         self._end_sources()
         with self._looking:
             self._environment.set_mapsize(2 * self._environment.info()["map_size"])
+
+    def _release_sources(self) -> None:
+        for source in list(self._sources):
+            source.ask_to_release(0)
 
     def _end_sources(self) -> None:
         for source in list(self._sources):
@@ -507,9 +515,12 @@ class CheckpointSource:
 
     `index` and `term` say where in the log that moment is. Any thread may use it. It may end at any time, when the
     checkpoint it belongs to is closed or needs a larger map: then calls raise `CheckpointFailed`.
+
+    `on_read()` is called before each portion is read, in the reader's thread.
     """
 
-    def __init__(self, environment: Any) -> None:
+    def __init__(self, environment: Any, on_read: Callable[[], None] = lambda: None) -> None:
+        self._on_read = on_read
         self._environment = environment
         self._transaction = environment.begin()
         self._turn = threading.Lock()
@@ -540,6 +551,14 @@ class CheckpointSource:
         with self._turn, self._open().cursor() as cursor:
             return list(cursor.iternext(values=False))
 
+    def used_bytes(self) -> int:
+        """The size of the pages that it sees."""
+        tables = self.tables()
+        with self._turn:
+            transaction = self._open()
+            handles = [self._environment.open_db(table, txn=transaction, create=False) for table in tables]
+            return sum(_used_bytes(transaction.stat(handle)) for handle in handles)
+
     def read(self, table: bytes) -> list[tuple[bytes, bytes]]:
         """All items of a small table."""
         return self.items(table, b"", sys.maxsize)
@@ -549,6 +568,7 @@ class CheckpointSource:
 
         No more follows once they have `bytes_most` bytes.
         """
+        self._on_read()
         with self._turn:
             transaction = self._open()
             try:
@@ -588,6 +608,10 @@ class CheckpointSource:
         if self._transaction is None:
             raise CheckpointFailed("the checkpoint was closed, or grew, while it was read")
         return self._transaction
+
+
+def _used_bytes(table: Mapping[str, int]) -> int:
+    return table["psize"] * (table["branch_pages"] + table["leaf_pages"] + table["overflow_pages"])
 
 
 def _file_bytes(environment: Any) -> int:

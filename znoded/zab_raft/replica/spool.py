@@ -1,0 +1,136 @@
+"""A view of the checkpoint for a reader of any speed: a snapshot transfer or a backup.
+
+LMDB reuses no page that a reader can see, and cannot enlarge its map under one. So when the checkpoint asks for it, the
+view moves to a file without a name, which goes with the process.
+"""
+
+from __future__ import annotations
+
+import errno
+import shutil
+import sys
+import tempfile
+import threading
+from bisect import bisect_right
+from contextlib import ExitStack, suppress
+from operator import itemgetter
+from typing import BinaryIO
+
+import lmdb
+
+from znoded.jute.primitives import JuteError
+from znoded.zab_raft.errors import CheckpointFailed
+from znoded.zab_raft.peers.snapshot_send import ChunkReader
+from znoded.zab_raft.peers.snapshot_wire import FRAME_LENGTH_BYTES, decode_chunk
+from znoded.zab_raft.storage.checkpoint import CheckpointSource
+
+Items = list[tuple[bytes, bytes]]
+
+
+class SpoolingSource:
+    """A `SnapshotSource` that outlives the checkpoint's growth. Any thread may use it; it closes `source`."""
+
+    def __init__(self, source: CheckpointSource) -> None:
+        self.index, self.term = source.index, source.term
+        self.is_open = True
+        self._source = source
+        self._tables = source.tables()
+        self._left_bytes = source.used_bytes()
+        self._needed_after = b"", b""
+        self._spool: _Spool | None = None
+        #: Why it cannot be read any more.
+        self.failure = ""
+        self._lock = threading.Lock()
+        source.on_release_request(self._release)
+
+    def tables(self) -> list[bytes]:
+        return self._tables
+
+    def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> Items:
+        """Raises `CheckpointFailed`."""
+        with self._lock:
+            if self.failure:
+                raise CheckpointFailed(self.failure)
+            try:
+                return (self._spool or self._source).items(table, after, count, bytes_most)
+            except (JuteError, OSError, lmdb.Error) as error:
+                raise CheckpointFailed(f"the checkpoint in {self._source.path} cannot be read: {error}") from error
+
+    def passed(self, position: tuple[bytes, bytes], left_bytes: int) -> None:
+        """The reader will not come back to this table and key, so less has to be spooled."""
+        self._needed_after, self._left_bytes = position, left_bytes
+
+    def close(self) -> None:
+        self.is_open = False
+        self._source.close()  # first, since that ends any spooling
+        with self._lock:
+            self.failure = self.failure or "the checkpoint was closed"
+            if self._spool:
+                self._spool.close()
+
+    def _release(self, grown_bytes: int) -> None:
+        """Neither the spool nor the checkpoint's growth may take more than half of the free space: the log needs it.
+
+        The reader goes on while the spool is written.
+        """
+        path = self._source.path
+        try:
+            free_bytes = shutil.disk_usage(path).free
+            if 2 * self._left_bytes <= free_bytes:
+                self._move_to(_Spool(self._source, self._needed_after))
+            elif grown_bytes > free_bytes:
+                raise OSError(errno.ENOSPC, f"{self._left_bytes} bytes are left to send and {free_bytes} are free")
+            else:
+                return
+        except (CheckpointFailed, OSError, ValueError, lmdb.Error) as error:
+            self.failure = self.failure or f"its reader is slow, and the rest cannot be kept in {path}: {error}"
+        self._source.close()
+
+    def _move_to(self, spool: _Spool) -> None:
+        with self._lock:
+            self._spool = spool
+            if not self.is_open:
+                spool.close()
+
+
+class _Spool:
+    """The chunks behind a table and key. They have checksums, so a bad disk is noticed."""
+
+    def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes]) -> None:
+        self._ends: list[tuple[bytes, bytes]] = []  # the last table and key of each chunk
+        self._offsets = [0]
+        self._loaded: tuple[int, Items] = -1, []
+        self._file: BinaryIO = tempfile.TemporaryFile(dir=source.path)  # noqa: SIM115
+        with ExitStack() as on_error:
+            on_error.callback(self.close)
+            reader = ChunkReader(source)
+            reader.seek(*after)
+            for chunk in iter(reader.next, None):
+                self._offsets.append(self._offsets[-1] + self._file.write(chunk))
+                self._ends.append(reader.position)
+            self._file.flush()
+            on_error.pop_all()
+
+    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> Items:
+        number = bisect_right(self._ends, (table, after))
+        if number == len(self._ends) or self._ends[number][0] != table:
+            return []
+        items = self._load(number)
+        first = bisect_right(items, after, key=itemgetter(0))
+        found: Items = []
+        for key, value in items[first : first + count]:
+            found.append((key, value))
+            bytes_most -= len(key) + len(value)
+            if bytes_most <= 0:
+                break
+        return found
+
+    def close(self) -> None:
+        with suppress(OSError):  # a full disk refuses what is still buffered
+            self._file.close()
+
+    def _load(self, number: int) -> Items:
+        if self._loaded[0] != number:
+            start = self._file.seek(self._offsets[number] + FRAME_LENGTH_BYTES)
+            self._loaded = number, decode_chunk(self._file.read(self._offsets[number + 1] - start))[1]
+        return self._loaded[1]
