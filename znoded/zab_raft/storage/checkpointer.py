@@ -65,6 +65,8 @@ class Checkpointer:
         pool: ThreadPool,
     ) -> None:
         self.is_stuck = False
+        #: The last checkpoint was not stored. Unlike `is_stuck`, it stays while the next one is tried.
+        self.has_failed = False
         self._reactor = reactor
         self._options = options
         self._store = store
@@ -74,6 +76,7 @@ class Checkpointer:
         self._on_fatal = on_fatal
         self._pool = pool
         self._busy: Deferred[None] = succeed(None)
+        self._begun_calls = self._ended_calls = 0
         self._taken_index = 0  # the machine's unstored changes lead on from here, or from a later snapshot
         self._untrimmed_items = 0  # stored since the last malloc_trim
         self._scrubbed_s = reactor.seconds()
@@ -99,7 +102,17 @@ class Checkpointer:
 
     def in_thread(self, call: Callable[..., T], *arguments: object) -> Deferred[T]:
         """Run the call in the thread that stores, behind what it is doing."""
-        return deferToThreadPool(cast(Any, self._reactor), self._pool, call, *arguments)
+        self._begun_calls += 1
+        return deferToThreadPool(cast(Any, self._reactor), self._pool, call, *arguments).addBoth(self._call_ended)
+
+    def _call_ended(self, result: Any) -> Any:
+        self._ended_calls += 1
+        return result
+
+    @property
+    def steps(self) -> int | None:
+        """Grows while the thread's work advances; None if it has none."""
+        return self._ended_calls + self._store.steps if self._begun_calls > self._ended_calls else None
 
     def digest(self, changes: Changes, rest: bytes) -> Deferred[int | None]:
         """The 64-bit digest of the machine's state, given its unstored changes and what it has beside those tables.
@@ -178,14 +191,14 @@ class Checkpointer:
             _log.error("The periodic verification of the checkpoint failed: {error}", error=error)
 
     def _stored(self, snapshot: Snapshot) -> None:
-        self.is_stuck = False
+        self.is_stuck = self.has_failed = False
         self._on_stored(snapshot)
         if self._is_due and self._timer.active():
             self._timer.reset(0)  # so much was applied meanwhile, and maybe nothing will be soon
 
     def _failed(self, failure: Failure, changes: Changes) -> None:
         self._machine.restore_changes(changes)
-        self.is_stuck = True
+        self.is_stuck = self.has_failed = True
         if failure.check(CheckpointFailed):
             _log.error("{error}; retrying", error=failure.getErrorMessage())
         else:
