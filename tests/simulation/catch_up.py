@@ -1,0 +1,105 @@
+"""Checkpoints that fail, and the check that a follower catches up while they do, under writes and at the run's pace.
+
+L3  a member that was away comes to apply what the leader had applied when it came back
+"""
+
+from __future__ import annotations
+
+import random
+from typing import TYPE_CHECKING
+
+import lmdb
+
+from tests.simulation.snapshot_streams import Pace
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+
+#: The share of runs in which checkpoints fail amid the other trouble, and of those that end with a member's return.
+FAILING_ODDS = 0.3
+RETURN_ODDS = 0.2
+CHANGE_EVERY_S = 1.0
+
+
+class CatchUp:
+    """A checkpoint fails until it is mended or its process ends."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.pace = Pace(simulation.seed)
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} checkpoints")
+        self._failing: set[Machine] = set()
+
+    def start(self) -> None:
+        if self._chance.random() < FAILING_ODDS:
+            self._change()
+
+    def _change(self) -> None:
+        simulation = self._simulation
+        if simulation.is_calm:
+            return
+        machine = self._chance.choice([*simulation.machines.values(), simulation.leader()])
+        if self._chance.random() < 0.2:
+            self.mend()
+        elif machine and machine.has_entered:
+            self.fail(machine, self._chance.choice((0, 0, 1, 2)))
+        simulation.world.at(self._chance.expovariate(1 / CHANGE_EVERY_S), "checkpoints", self._change)
+
+    def fail(self, machine: Machine, after_transactions: int = 0) -> None:
+        """From so many transactions on, which may be in the middle of a checkpoint."""
+        store, left = machine.replica._store, [None] * after_transactions
+
+        def commit(*arguments: object) -> None:
+            if machine in self._failing and not left:
+                self._simulation.reached["failed checkpoint"] += 1
+                raise lmdb.DiskError("No space left on device")
+            del left[:1]
+            type(store)._commit(store, *arguments)
+
+        self._simulation.world.note(f"the checkpoints of {machine.number} fail")
+        self._failing.add(machine)
+        store._commit = commit
+
+    def mend(self) -> None:
+        self._failing.clear()
+
+    def finish(self) -> None:
+        """In a calm cluster: a follower is away for a while, and the leader's checkpoints may fail meanwhile."""
+        simulation, chance = self._simulation, self._chance
+        leader = simulation.leader()
+        if chance.random() >= RETURN_ODDS or leader is None or len(leader.replica.configuration.voters) < 3:
+            return
+        follower = chance.choice([each for each in simulation._running() if each is not leader])
+        follower.end()
+        simulation.is_quiet = False
+        for _ in range(2):
+            if chance.random() < 0.4 and leader.has_entered:
+                self.fail(leader)
+            self.write(chance.uniform(0.3, 1.5))
+        self.bring_back(follower)
+        self.mend()
+        simulation._await("leader after the return", simulation._has_leader)
+        simulation._await("equal members after the return", simulation._settles)
+
+    def write(self, lasts_s: float) -> None:
+        """Let the clients work while all members try to checkpoint often."""
+        end_s = self._simulation.world.now_s + lasts_s
+        while self._simulation.world.now_s < end_s:
+            self._simulation.let_pass(0.25)
+            for machine in self._simulation._running():
+                machine.run(machine.replica._checkpointer.begin)
+
+    def bring_back(self, follower: Machine) -> None:
+        """L3. A snapshot alone does not do: the member has to go on from it with the log."""
+        simulation = self._simulation
+        follower.start()
+
+        def has_caught_up() -> bool:
+            goal = max(machine.replica.applied_index for machine in simulation._running())
+            self.write(0.5)
+            simulation._tidy()
+            return follower.has_entered and follower.replica.applied_index >= goal
+
+        simulation._await(f"member {follower.number} that has caught up (L3)", has_caught_up)
+        simulation.reached["caught up"] += 1
