@@ -126,6 +126,10 @@ class _Spool:
         return found
 
     def close(self) -> None:
+        """In a thread: freeing gigabytes may take seconds, and the caller may be the reactor."""
+        threading.Thread(target=self._close_file, name="spool", daemon=True).start()
+
+    def _close_file(self) -> None:
         with suppress(OSError):  # a full disk refuses what is still buffered
             self._file.close()
 
