@@ -25,7 +25,7 @@ SIMULATED = [
     Mutant("arriving-bytes-are-no-progress", _RECEIVE, "connection.on_bytes = self._bytes_arrived", "pass"),
     Mutant("verification-is-no-progress", _RECEIVE, ", on_step=self._stepped", ""),
     Mutant(
-        "core-gives-up-on-a-verification",
+        "core-gives-up-before-the-stream",
         "replica/snapshot_transfer.py",
         "leadership.snapshot_under_way(raft_id)",
         "pass",

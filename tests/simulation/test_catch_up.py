@@ -11,6 +11,7 @@ from tests.simulation import scenarios
 from tests.simulation.scenarios import Scenario, Script, run_scenario
 from tests.zab_raft.damage import flip_byte
 from znoded.zab_raft.peers import snapshot_send
+from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.replica import options
 from znoded.zab_raft.replica.checkpoint_watchdog import TRY_ELECTIONS
 from znoded.zab_raft.storage import checkpoint
@@ -70,11 +71,17 @@ def test_a_damaged_record_leads_to_a_snapshot_and_is_gone_at_the_next_start(play
         catch_up.fail(leader)
         needed_index = away.replica.last_index + 10
         leave_behind(catch_up, away)
-        for path in (leader.path / "log").glob("*.log"):
+        for path in sorted((leader.path / "log").glob("*.log")):
             with closing(SegmentReader(str(path))) as reader:
-                ends = [record.end for record in reader.records() if record.first_index == needed_index]
-            for end in ends:
-                flip_byte(path, end - 20)
+                records = [each for each in reader.records() if each.first_index >= needed_index and each.commands]
+            if records:
+                needed_index = records[0].first_index
+                flip_byte(path, records[0].end - 20)
+                break
+        away.start()
+        log = leader.replica._node.raft.log
+        run.let_pass(1.0, until=lambda: log.oldest_index > needed_index)
+        assert log.oldest_index == needed_index + 1
         catch_up.bring_back(away)
         assert run.reached["snapshot"] == 1
         catch_up.mend()
@@ -122,7 +129,7 @@ def test_leadership_does_not_go_round_when_no_member_can_checkpoint(play):
         ({"bytes_per_s": 700}, False),
         ({"receiver_verifies_s": 5.0}, False),
         ({"sender_verifies_s": 13.0}, False),
-        ({"bytes_per_s": 700, "receiver_verifies_s": 5.0}, True),
+        ({"bytes_per_s": 700, "receiver_verifies_s": 12.0}, True),
     ],
     ids=["slow-link", "receiver-verifies", "sender-verifies", "old-receiver"],
 )
@@ -171,8 +178,13 @@ def test_a_transfer_outlives(play, monkeypatch, obstacle):
 
 @pytest.mark.parametrize("fault", ["hangs", "stores nothing"])
 def test_a_transfer_that_does_not_advance_ends(play, monkeypatch, fault):
-    def full(*_arguments):
-        raise OSError("No space left on device")
+    write = IncomingState.write
+
+    def full(state, payloads):
+        """It takes long enough for a chunk to arrive that the receiver reports progress on each connection."""
+        if sum(map(len, payloads)) > 1_000:
+            raise OSError("No space left on device")
+        write(state, payloads)
 
     def steps(run, catch_up, leader, _other, away):
         leave_behind(catch_up, away)
@@ -182,7 +194,7 @@ def test_a_transfer_that_does_not_advance_ends(play, monkeypatch, fault):
             if fault == "hangs":
                 away.disk.hangs = True
             else:
-                broken.setattr("znoded.zab_raft.peers.incoming_state.IncomingState.write", full)
+                broken.setattr(IncomingState, "write", full)
             run._await("second stream", lambda: len(sent) > 1)
         run.disk_faults.mend()
         catch_up.bring_back(away)
