@@ -33,7 +33,7 @@ MUTANTS = [
         "",
     ),
     Mutant("applied-entries-have-no-limit", "node.py", "log.stored.evict(self.raft.options.applied_bytes)", "pass"),
-    Mutant("snapshot-from-before-the-log-is-sent", "leadership.py", "self._log.first_index - 1, 1)", "1)"),
+    Mutant("snapshot-from-before-the-log-is-sent", "leadership.py", "self._log.oldest_index - 1, 1)", "1)"),
     Mutant("last-vote-counts", "tally.py", "self._votes.setdefault(voter, granted)", "self._votes[voter] = granted"),
     Mutant(
         "pre-vote-answers-count-as-votes",
@@ -414,7 +414,7 @@ MUTANTS = [
     Mutant(
         "snapshot-ends-only-at-its-own-index",
         "leadership.py",
-        "            if progress.match_index + 1 >= self._log.first_index:\n",
+        "            if progress.match_index + 1 >= self._log.oldest_index:\n",
         "            if progress.match_index == progress.pending_snapshot:\n",
     ),
     Mutant(

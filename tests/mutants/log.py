@@ -16,7 +16,7 @@ MUTANTS = [
     Mutant(
         "checksum-of-a-record-is-ignored",
         "segment.py",
-        "        if crc32c(payload, salt & 0xFFFFFFFF) != checksum:\n            return None\n",
+        "    if crc32c(payload, salt & 0xFFFFFFFF) != checksum:\n        return None\n",
         "",
     ),
     Mutant("checksum-of-a-header-is-ignored", "segment.py", " or crc32c(rest) != checksum:", ":"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import core, digests, healing, leases, log, repair, timeouts, tree, voters
+from tests.mutants import catch_up, core, digests, healing, leases, log, repair, timeouts, tree, voters
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -78,3 +78,16 @@ LEASES = Room(
 )
 TIMEOUTS = Room("znoded", timeouts.MUTANTS, timeouts.TESTS)
 ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
+ROOMS += [
+    Room("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),
+    Room(
+        "znoded/zab_raft",
+        catch_up.MUTANTS,
+        [
+            "tests/zab_raft/storage/test_log_reader.py",
+            "tests/zab_raft/replica/test_checkpoint_watchdog.py",
+            "tests/zab_raft/replica/test_cell_snapshots.py",
+            "tests/zab_raft/peers/test_snapshots.py",
+        ],
+    ),
+]

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation.api_holders import ApiHolders
 from tests.simulation.blocked_streams import BlockedStreams
+from tests.simulation.catch_up import CatchUp
 from tests.simulation.connected import ConnectedWitness, IdleHolder
 from tests.simulation.lost_data import LostData
 from tests.simulation.moves import Moves
@@ -30,6 +31,7 @@ class Features:
         self.connected = ConnectedWitness(simulation)
         self.blocked_streams = BlockedStreams(simulation)
         self.lost_data = LostData(simulation)
+        self.catch_up = CatchUp(simulation)
         self.api = ApiHolders(simulation)
         self.settings = Settings(simulation, simulation.settings_may_differ)
         self.rules = Rules(simulation)
@@ -46,7 +48,8 @@ class Features:
     def start(self) -> None:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
-        for part in (*self.idle_holders, self.blocked_streams, self.api, self.settings, self.moves, self.lost_data):
+        faults = self.blocked_streams, self.catch_up, self.lost_data
+        for part in (*self.idle_holders, self.api, self.settings, self.moves, *faults):
             part.start()
 
     def history_lost(self) -> None:
@@ -58,6 +61,7 @@ class Features:
 
     def end_trouble(self) -> None:
         self.blocked_streams.end_trouble()
+        self.catch_up.mend()
 
     def finish(self) -> None:
         """In a calm cluster, end what is under way."""

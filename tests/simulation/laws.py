@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger, LogLevel
 
 from tests.simulation.reference import ObservedTree
+from tests.simulation.snapshot_streams import STREAM_LAWS
 from tests.zab_raft.core.history import require
 from znoded.daemon import front_end
 from znoded.proxy import proposals
@@ -63,6 +64,7 @@ def simulated(simulation: Simulation) -> Iterator[None]:
         (downstream, "ROWS_PER_FRAME", 4),
         (downstream, "QUEUE_MARGIN_BYTES", 4_000),
         (proposals, "WINDOW_BYTES", simulation.proxies.window_bytes),
+        *STREAM_LAWS,
     ]
     gc.collect()
     gc.disable()

@@ -18,6 +18,7 @@ from tests.simulation.clusters import Cluster, ObservedOfflineTree, Voter
 from tests.simulation.disk import Disk, WorldLogThread, WorldPool
 from tests.simulation.network import WorldPeers
 from tests.simulation.reference import ObservedTree
+from tests.simulation.snapshot_streams import SnapshotStreams, VerifyingPool
 from tests.simulation.world import Process, ProcessReactor, World
 from tests.zab_raft.core.history import History, require
 from tests.zab_raft.core.simulated_member import Disk as Durable
@@ -223,7 +224,7 @@ class Machine:
         self, config: Config, reactor: Any, application: Any, on_fatal: Callable[[BaseException], None]
     ) -> ObservedReplica:
         assert self.process is not None
-        pool = WorldPool(self.process, self.disk)
+        make_pool = partial(VerifyingPool, self.process, self.disk, self.simulation.features.catch_up.pace)
         self.application = application
         self.replica = ObservedReplica(
             reactor,
@@ -233,7 +234,7 @@ class Machine:
             partial(self._make_peers, self.process, config, reactor, application),
             self.disk.files,
             cast(Any, partial(self._make_log_thread, self.process)),
-            cast(Any, lambda: pool),
+            cast(Any, make_pool),
             self.world.random_below,
         )
         self.replica.decided = partial(self.simulation.sessions.decided, self)
@@ -246,6 +247,7 @@ class Machine:
         with patch.object(replication, "Peers", partial(Admission, network, process)):
             admission = cast(Admission, replication.make_peers(*arguments))
         self.peers = WorldPeers(network, process, admission, self.replica._peer_events)
+        self.peers.streams = SnapshotStreams(self.peers, self.disk, self.simulation.features.catch_up.pace)
         self.peers.levels.supported = self.level
         return self.peers
 

@@ -11,30 +11,23 @@ A stalled connection stays so for ever, and only the members can give it up.
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Callable, Mapping
 from functools import partial
-from pathlib import Path
 from typing import Any, cast
 
-import lmdb
 from twisted.internet.defer import Deferred, succeed
 
 from tests.simulation.admission import Admission
 from tests.simulation.peer_connection import Connection
+from tests.simulation.snapshot_streams import SnapshotStreams
 from tests.simulation.world import Process, World
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
 from znoded.zab_raft.peers.liveness import RESPONSES, Requests
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
-from znoded.zab_raft.storage.checkpoint import CheckpointSource
-
-SNAPSHOT_GIVE_UP_S = 1.0
-SNAPSHOT_ITEMS = 1000
 
 OnFrame = Callable[["WorldPeers", int, FrameKind, FrameRecord], None]
 
@@ -46,7 +39,6 @@ class Weather:
         self.late = 0.0
         self.no_room = 0.0
         self.repeat = 0.0
-        self.snapshots_work = True
 
 
 class Network:
@@ -55,7 +47,7 @@ class Network:
     `sent` and `received` are called with each frame as it leaves and when it arrives; the latter has to deliver it.
     """
 
-    def __init__(self, world: World, directory: Path, sent: OnFrame, received: OnFrame) -> None:
+    def __init__(self, world: World, sent: OnFrame, received: OnFrame) -> None:
         self.world = world
         self.weather = Weather()
         self.cuts: set[tuple[int, int]] = set()
@@ -66,8 +58,6 @@ class Network:
         self.received = received
         #: When a way was last cut or opened, or a connection lost.
         self.trouble_s = 0.0
-        self._directory = directory
-        self._snapshots = itertools.count(1)
 
     def is_cut(self, one: int, other: int) -> bool:
         """Whether no connection can be made between these members."""
@@ -120,6 +110,7 @@ class Network:
     def leave(self, end: WorldPeers, is_heard: bool) -> None:
         """A process ended. `is_heard`: its machine is there, and closes its connections."""
         end.is_open = False
+        end.streams.close(is_heard)
         if self.ends.get(end.identity.number) is end:
             del self.ends[end.identity.number]
         for link in end.links.values():
@@ -135,21 +126,6 @@ class Network:
         if self.weather.late and chance.random() < self.weather.late:
             return chance.uniform(0.005, 0.3)
         return chance.uniform(0.0002, 0.002)
-
-    def copy(self, source: SnapshotSource) -> str:
-        """Write all that a source has to a new directory, as the receiver of a stream does."""
-        path = self._directory / f"incoming-{next(self._snapshots)}"
-        path.mkdir()
-        with lmdb.open(str(path), max_dbs=64, sync=False) as environment:
-            for table in source.tables():
-                handle = environment.open_db(table)
-                with environment.begin(write=True) as transaction:
-                    after = b""
-                    while items := source.items(table, after, SNAPSHOT_ITEMS):
-                        for key, value in items:
-                            transaction.put(key, value, db=handle)
-                        after = items[-1][0]
-        return str(path)
 
 
 class Link:
@@ -261,6 +237,8 @@ class Link:
 class WorldPeers:
     """The `Peers` of one process."""
 
+    streams: SnapshotStreams
+
     def __init__(self, network: Network, process: Process, admission: Admission, handler: PeerHandler) -> None:
         self.network = network
         self.process = process
@@ -340,20 +318,12 @@ class WorldPeers:
             link.lanes.send(frame)
         return True
 
-    def end_snapshots(self) -> None:
-        """A stream that is under way ends by itself."""
-
     def send_snapshot(self, message: InstallSnapshot, source: SnapshotSource) -> None:
-        assert (message.snapshot.index, message.snapshot.term) == (source.index, source.term)
-        path = self.network.copy(source)
-        cast(CheckpointSource, source).close()
-        delay_s = self.network.world.chance.uniform(0.005, 0.3)
-        number = self.links[message.to].number if message.to in self.links else -1
-        self.network.world.at(delay_s, "snapshot", partial(self._snapshot_arrives, message, number, path))
+        self.streams.send(message, source)
 
     # ---- what the network does
 
-    def reaches(self, raft_id: int, number: int, purpose: Purpose = Purpose.FRAMES) -> WorldPeers | None:
+    def reaches(self, raft_id: int, number: int) -> WorldPeers | None:
         """The member with this number, if a connection to it can be made now and both ends accept it."""
         other = self.network.ends.get(number)
         if other is None or not self.network.can_dial(self.number, number) or other.process.is_paused:
@@ -361,7 +331,7 @@ class WorldPeers:
         # An old member checks no versions, so the refusal must come before it looks.
         if self.process.is_paused or other.is_too_new_for(self) or self.is_too_new_for(other):
             return None
-        return other if self.admission.shakes_hands(raft_id, number, purpose) else None
+        return other if self.admission.shakes_hands(raft_id, number) else None
 
     def is_too_new_for(self, other: WorldPeers) -> bool:
         return self.levels.required > other.levels.supported
@@ -419,24 +389,3 @@ class WorldPeers:
         if raft_id != self.identity.raft_id and raft_id not in self.links:
             self.links[raft_id] = link = Link(self, raft_id, number)
             link.dial(0.0005)
-
-    def _snapshot_arrives(self, message: InstallSnapshot, number: int, path: str) -> None:
-        world = self.network.world
-        is_blocked = (self.number, number) in self.network.blocks
-        may_arrive = self.is_open and self.network.weather.snapshots_work and not is_blocked
-        receiver = self.reaches(message.to, number, Purpose.SNAPSHOT) if may_arrive else None
-        if receiver is None:
-            world.at(SNAPSHOT_GIVE_UP_S, "snapshot lost", partial(self._tell_finished, message.to, False))
-            return
-
-        def offer() -> None:
-            arrives = receiver.handler.wants_snapshot(message)
-            if arrives:
-                receiver.handler.snapshot_arrived(message, path)
-            world.at(self.network.delay_s(), "snapshot done", partial(self._tell_finished, message.to, arrives))
-
-        receiver.process.run(offer)
-
-    def _tell_finished(self, raft_id: int, delivered: bool) -> None:
-        if self.is_open:
-            self.process.run(partial(self.handler.snapshot_finished, raft_id, delivered))

@@ -91,7 +91,7 @@ class Simulation:
         self.reference = Reference(self._order.admitted, self._session_ended, lambda: self.world.now_s)
         self.sessions = SessionWitness(self)
         self.clocks, self.versions = Clocks(self), Versions(self)
-        self.network = Network(self.world, directory, self._frame_sent, self._frame_received)
+        self.network = Network(self.world, self._frame_sent, self._frame_received)
         #: The clients ask for nothing more by themselves.
         self.is_quiet = False
         self.proxies = Proxies(self, self.may_have_proxies and has_proxies(seed))
@@ -172,6 +172,7 @@ class Simulation:
             self._await("leader after the hung disk", self._has_leader)
             self._await("equal members after the hung disk", self._settles)
         maybe_slow_down(self)
+        self.features.catch_up.finish()
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S

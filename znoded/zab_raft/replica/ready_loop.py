@@ -22,6 +22,7 @@ from znoded.zab_raft.replica.digests import Digests
 from znoded.zab_raft.replica.elections import Elections
 from znoded.zab_raft.replica.group_commit import CROWD_COMMANDS, GroupCommit
 from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.log_catch_up import LogCatchUp
 from znoded.zab_raft.replica.machine import StateMachine
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.proposals import Proposals
@@ -59,6 +60,7 @@ class ReadyLoop:
         retention: Retention,
         checkpointer: Checkpointer,
         snapshots: SnapshotTransfer,
+        catch_up: LogCatchUp,
         members: MembershipTracker,
         elections: Elections,
         upgrade: Upgrade,
@@ -79,6 +81,7 @@ class ReadyLoop:
         self._retention = retention
         self._checkpointer = checkpointer
         self._snapshots = snapshots
+        self._catch_up = catch_up
         self._members = members
         self._elections = elections
         self._upgrade = upgrade
@@ -107,6 +110,8 @@ class ReadyLoop:
                 proposals.removal = None
         self._reads.ask(node)
         self._take_readies(node)
+        if (leadership := node.raft.leadership) and leadership.entries_wanted:
+            self._catch_up.read_wanted(leadership)
         if proposals.waiting and proposals.may_go_on(node):
             self._wake()
         self._elections.look(node)

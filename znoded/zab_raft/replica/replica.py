@@ -24,6 +24,7 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
+from znoded.zab_raft.replica.checkpoint_watchdog import CheckpointWatchdog
 from znoded.zab_raft.replica.checkpoints import Checkpoints
 from znoded.zab_raft.replica.commit_notices import CommitNotices
 from znoded.zab_raft.replica.digests import Digests
@@ -33,6 +34,7 @@ from znoded.zab_raft.replica.group_commit import GroupCommit
 from znoded.zab_raft.replica.health import DiskMonitor, StallDetector
 from znoded.zab_raft.replica.keep_alive import BUSY_LIMIT_S, signs_of_life
 from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.log_catch_up import LogCatchUp
 from znoded.zab_raft.replica.lossy_leader import LossyLeader
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
@@ -230,6 +232,8 @@ class Replica:
             wake,
             turn,
         )
+        self._catch_up = LogCatchUp(reactor, node, life, directory.log_path, self._make_pool(), events, wake)
+        self._watchdog = CheckpointWatchdog(options.core.election_ticks, checkpointer, events, elections.hand_over)
         group_commit = GroupCommit(reactor, node, wake, options.batch_delays, timings.batch_delay)
         notices = CommitNotices(reactor, node, life, turn, options.batch_delays)
         self._loop = ReadyLoop(
@@ -246,6 +250,7 @@ class Replica:
             retention,
             checkpointer,
             snapshots,
+            self._catch_up,
             members,
             elections,
             self._upgrade,
@@ -417,6 +422,7 @@ class Replica:
         self._assemble(recovered)
         self._log_thread.start()
         self._checkpointer.start()
+        self._catch_up.start()
         self._members.changed()
         self._schedule_tick()
         self.writable = not self._life.closed
@@ -461,6 +467,7 @@ class Replica:
             yield self._checkpointer.idle
             yield self._checkpointer.begin()
             self._checkpointer.stop()
+            self._catch_up.stop()
         self._reads.fail_all()
         self._startup.close()
 
@@ -520,11 +527,14 @@ class Replica:
         self._life.guarded(self.digests.tick, node, self.leads)
         # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
         self._disk.tick(self._write_queue.oldest, node.raft.pace)
-        self._elections.tick(self._disk.hangs or not self._disk.has_room or self._checkpointer.is_stuck)
+        self._elections.tick(self._disk.hangs or not self._disk.has_room or self._watchdog.cannot_checkpoint)
         if self._disk.is_time_to_hand_over:
             self._elections.hand_over()
         if not self.standalone:
             self._lossy_leader.tick(node)
+            self._watchdog.tick(node)
+            self._snapshots.tick()
+            self._catch_up.tick()
             self._stalls.tick(node, node.leader != NOBODY and self._members.is_connected(node.leader))
         self._startup.look_at_repair(node, self._checkpointer.in_thread)
         self._turn()

@@ -21,6 +21,7 @@ from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Log
+from znoded.zab_raft.storage.log_reader import trim_log
 from znoded.zab_raft.storage.recovery import Recovery
 
 
@@ -75,6 +76,7 @@ def recover(
 ) -> Recovered:
     """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
     look_for_renewal(directory)
+    trim_log(directory.log_path, store.index, log_tail_bytes, directory.files)
     recovery = read_log(directory, store)  # first: a member without its log rejoins, and needs an empty machine
     with store.reading() as read_table:
         if directory.meta.standalone:

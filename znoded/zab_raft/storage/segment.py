@@ -193,35 +193,40 @@ class SegmentReader:
                 offset += 1
 
     def _record_at(self, offset: int) -> Record | None:
-        data, salt = self._data, self.header.salt
-        if offset + RECORD_BYTES > len(data):
-            return None
-        mark, checksum, body_bytes, first_index, term, vote, commit = _RECORD.unpack_from(data, offset)
-        end = offset + RECORD_BYTES + body_bytes
-        end += -end % ALIGNMENT_BYTES
-        if mark != salt or end > len(data):
-            return None
-        payload = data[offset + PREFIX_BYTES : end]
-        if crc32c(payload, salt & 0xFFFFFFFF) != checksum:
-            return None
-        terms, kinds, commands = self._entries(payload, offset)
-        last_term = terms[-1] if terms else 0
-        state = HardState(term, vote, commit)
-        return Record(offset, end, first_index, state, last_term, commands, payload, terms, kinds)
-
-    def _entries(self, payload: bytes, record_offset: int) -> tuple[tuple[int, ...], tuple[int, ...], list[bytes]]:
-        (number,) = _COUNT.unpack_from(payload, _BODY.size)
-        columns = columns_layout(number)
-        heads = columns.unpack_from(payload, _BODY.size + _COUNT.size)
-        terms, kinds, lengths = heads[:number], heads[number : 2 * number], heads[2 * number :]
-        for kind in set(kinds) - KINDS:
-            raise LogDamaged(f"{self.path} at offset {record_offset} has an entry of unknown kind {kind}")
-        position = _BODY.size + _COUNT.size + columns.size
-        commands = []
-        for length in lengths:
-            commands.append(payload[position : position + length])
-            position += length
-        return terms, kinds, commands
+        return decode_record(self._data, offset, self.header.salt, self.path)
 
     def _has_record_behind(self, offset: int) -> bool:
         return next(self.valid_records(offset + 1), None) is not None
+
+
+def record_bytes(data: bytes | mmap.mmap, offset: int, salt: int) -> int:
+    """The size that the record at this offset claims to have; 0 if none begins there."""
+    if offset + RECORD_BYTES > len(data):
+        return 0
+    mark, _, body_bytes, *_ = _RECORD.unpack_from(data, offset)
+    size_bytes: int = RECORD_BYTES + body_bytes
+    return size_bytes + -size_bytes % ALIGNMENT_BYTES if mark == salt else 0
+
+
+def decode_record(data: bytes | mmap.mmap, offset: int, salt: int, path: str) -> Record | None:
+    """The record at this offset of a segment, None if it is not valid."""
+    end = offset + record_bytes(data, offset, salt)
+    if not offset < end <= len(data):
+        return None
+    _, checksum, _, first_index, term, vote, commit = _RECORD.unpack_from(data, offset)
+    payload = data[offset + PREFIX_BYTES : end]
+    if crc32c(payload, salt & 0xFFFFFFFF) != checksum:
+        return None
+    (number,) = _COUNT.unpack_from(payload, _BODY.size)
+    columns = columns_layout(number)
+    heads = columns.unpack_from(payload, _BODY.size + _COUNT.size)
+    terms, kinds, lengths = heads[:number], heads[number : 2 * number], heads[2 * number :]
+    for kind in set(kinds) - KINDS:
+        raise LogDamaged(f"{path} at offset {offset} has an entry of unknown kind {kind}")
+    position = _BODY.size + _COUNT.size + columns.size
+    commands = []
+    for length in lengths:
+        commands.append(payload[position : position + length])
+        position += length
+    last_term = terms[-1] if terms else 0
+    return Record(offset, end, first_index, HardState(term, vote, commit), last_term, commands, payload, terms, kinds)
