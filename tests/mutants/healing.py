@@ -17,11 +17,15 @@ MUTANTS = [
     Mutant("bindings-pile-up", "replica/state.py", " if not configuration.has_left(raft_id)}", "}"),
     Mutant("given-up-cluster-is-joined", "peers/join.py", "connection.other.cell == self.table.given_up", "False"),
     Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
+    Mutant("conflict-is-ignored", "core/raft.py", "if contradicts and index <= leader_commit:", "if False:"),
+    Mutant("deposed-leader-raises-the-alarm", "core/raft.py", " and index <= leader_commit:", ":"),
+    Mutant("conflict-raises-no-alarm", "replica/startup.py", "if conflict := re.", "if conflict := 0 and re."),
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
 ]
 #: The simulator has to notice these.
 SIMULATED = [
     Mutant("nobody-is-replaced", "replica/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
     Mutant("excluded-member-stays-down", "replica/startup.py", "except Excluded as error", "except () as error"),
+    Mutant("successor-is-not-asked", "peers/gate.py", "other.raft_id < raft_id:", "other.raft_id != raft_id:"),
     Mutant("old-files-are-deleted", "replica/rejoin.py", "shutil.move(source, target)", "os.remove(source)"),
 ]

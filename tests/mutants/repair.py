@@ -20,7 +20,7 @@ MUTANTS = [
         "repair-forgets-the-vote", "replica/repair.py", "(promises.term, promises.vote, 0)", "(promises.term, 0, 0)"
     ),
     Mutant("second-repair-lowers-the-floor", "replica/repair.py", ", repair.promises.floor)", ", NO_FLOOR)"),
-    Mutant("lost-tail-is-forgotten", "replica/repair.py", "LostTail | Excluded | CellAbandoned", "CellAbandoned"),
+    Mutant("lost-tail-is-forgotten", "replica/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
     Mutant("stall-is-not-noticed", "replica/health.py", "self.is_stalled = True", "pass"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),
 ]

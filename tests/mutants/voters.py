@@ -31,7 +31,7 @@ MUTANTS = [
     Mutant("copies-that-ran-are-ranked", "peers/bootstrap.py", " if seed.was_standalone}", " if False}"),
     Mutant("removed-member-founds", "peers/bootstrap.py", "        if self.was_member:", "        if False:"),
     Mutant("removed-member-runs-standalone", "replica/bootstrap.py", "if standalone and has_been", "if 0 and has_been"),
-    Mutant("given-up-is-forgotten", "replica/repair.py", "Excluded | CellAbandoned", "Excluded"),
+    Mutant("given-up-is-forgotten", "replica/repair.py", "REJOINS | CellAbandoned", "REJOINS"),
     Mutant("successor-is-not-recognised", "peers/identity.py", "cell.startswith(_predecessor_mark(of))", "False"),
     Mutant("removed-member-gives-the-cluster-up", "peers/gate.py", "if not was_removed and (", "if ("),
     Mutant("repair-goes-by-the-file", "replica/repair.py", "if (standing := read_st", "if (standing := 0 and read_st"),

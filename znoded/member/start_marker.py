@@ -15,6 +15,7 @@ from twisted.internet.task import LoopingCall
 from znoded.net.reactor_types import Reactor
 from znoded.volume import CATCHING_UP_FILE
 from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.files import Files
 
 CHECK_S = 0.2
 #: So long a member looks for its cluster before it takes it to be absent.
@@ -63,6 +64,7 @@ class StartMarker:
         if is_marked != self._is_marked:
             with suppress(OSError):  # tried again at the next check
                 if is_marked:
+                    Files().make_directory(os.path.dirname(self._path))
                     open(self._path, "wb").close()
                 elif os.path.exists(self._path):
                     os.remove(self._path)

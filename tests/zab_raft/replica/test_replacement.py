@@ -7,10 +7,12 @@ from twisted.internet.defer import fail, succeed
 
 from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.journal import CellJournal
 from tests.zab_raft.replica.test_bindings import wipe, with_learner
 from tests.zab_raft.replica.test_membership_changes import voters
 from tests.zab_raft.replica.test_repair import exclude
 from znoded.feature_level import Level
+from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.replica.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS
 from znoded.zab_raft.storage.files import Files
@@ -210,3 +212,38 @@ def test_a_crash_while_the_files_are_moved_loses_none(cell, monkeypatch, syncs):
     await_role(cell, 3)
     for name in (*before, "meta", "state/data.mdb"):
         assert list(member.directory.glob(f"replaced/*/{name}"))
+
+
+@pytest.mark.parametrize("writes_since", [0, 3, 20])
+def test_a_member_with_writes_that_the_cluster_lost_raises_the_alarm_and_keeps_them(cell, monkeypatch, writes_since):
+    alarms = []
+    monkeypatch.setattr(CellJournal, "member_diverged", lambda _self, *alarm: alarms.append(alarm), raising=False)
+    cell[3].kill()
+    cell[2].kill()
+    old = shutil.copytree(cell[2].directory, cell.directory / "old")
+    cell[2].start()
+    (*_, lost) = cell.write(1, 5)
+    cell.run(0.5)
+    cell[1].kill()
+    cell[2].kill()
+    shutil.rmtree(cell[2].directory)
+    old.rename(cell[2].directory)
+    cell[2].start()
+    cell[3].start()
+    cell.run_until(lambda: cell[3].replica.has_leader)
+    cell.write(2, writes_since)
+    cell.run(0.5)
+    cell[1].start()
+    cell.run_until(lambda: raft_id(cell, 1) == 4)
+    await_role(cell, 1)
+    cell.check()
+    assert [number for number, _index in alarms] == [1]
+    assert any(lost in content for content in contents(cell[1].directory / "replaced").values())
+
+
+def test_an_entry_that_its_leader_has_not_committed_is_no_conflict_and_is_not_acknowledged(cell):
+    node = cell[2].replica._running
+    index, term = node.committed_index, node.term + 1
+    entry = Entry(index, term, EntryKind.TERM_START, b"")
+    node.step(AppendRequest(3, 2, term, index - 1, node.term, (entry,), index - 1))
+    assert not node.ready().messages_after_sync

@@ -130,7 +130,7 @@ class RaftLog:
         if index > self.last_index:
             raise LostTail(
                 f"the log ends at index {self.last_index}, but this member acknowledged entries up to {index}: it "
-                "lost acknowledged data; remove it, wipe it, and let it join under a new id"
+                "lost acknowledged data, and has to join under a new id"
             )
         self.committed = index
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from znoded.zab_raft.core.conf_change import ConfChange, changed
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
+from znoded.zab_raft.core.errors import CommitConflict, InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.leadership import Leadership
 from znoded.zab_raft.core.log import RaftLog
 from znoded.zab_raft.core.messages import (
@@ -408,10 +408,17 @@ class Raft:
         if not self.configuration.voters or self._was_discarded(request.previous_index):
             self._answer_append(request, request.previous_index, rejected=True, blank=True)
             return
-        if request.previous_index < self.log.committed:
-            self._answer_append(request, self.log.committed)
-            return
         committed = self.log.committed
+        if request.previous_index <= committed:
+            known = request.entries[: committed - request.previous_index]
+            index, term = (
+                (known[-1].index, known[-1].term) if known else (request.previous_index, request.previous_term)
+            )
+            if self._contradicts_commit(index, term, request.commit):
+                return  # of a leader that is deposed and does not know it yet
+            if request.previous_index < committed:
+                self._answer_append(request, committed if self._committed_term == request.term else index)
+                return
         last_index = self.log.try_append(request.previous_index, request.previous_term, request.entries, request.commit)
         if last_index is None:
             self._reject(request)
@@ -422,6 +429,20 @@ class Raft:
             self.log.check_changes()
         self._acknowledged_index = max(self._acknowledged_index, last_index)
         self._answer_append(request, last_index)
+
+    def _contradicts_commit(self, index: int, term: int, leader_commit: int) -> bool:
+        """Whether an entry of the leader cannot be in a log with this member's committed ones.
+
+        Raises CommitConflict if the leader has committed it.
+        """
+        if index > self.log.committed:
+            contradicts = term < self._committed_term
+        else:
+            own_term = self.log.term(index)
+            contradicts = term > self._committed_term if own_term is None else term != own_term
+        if contradicts and index <= leader_commit:
+            raise CommitConflict(min(index, self.log.committed))
+        return contradicts
 
     def _was_discarded(self, index: int) -> bool:
         """A leader may take this entry for stored here, and then never sends it again: only a snapshot helps."""
@@ -445,6 +466,7 @@ class Raft:
     def _on_snapshot(self, message: InstallSnapshot) -> None:
         self._follow(message.sender)
         snapshot = message.snapshot
+        self._contradicts_commit(snapshot.index, snapshot.term, leader_commit=snapshot.index)
         if snapshot.index > self.log.committed and self.id in snapshot.configuration.members:
             self._restore(snapshot)
         self._answer_append(message, self.log.committed)

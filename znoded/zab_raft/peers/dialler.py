@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from znoded.config.addresses import split_address
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.peers.connection import PeerConnection
-from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate
+from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
 from znoded.zab_raft.peers.identity import Identity
@@ -138,6 +138,8 @@ class Dialled(PeerConnection):
             self._handshake.judged(payload)
             if self.other.blank and self._purpose is not Purpose.ENTER:  # it has entered a cell since its reply
                 raise Mistrusted(f"member {self._number} {NOT_IN_A_CELL_YET}")
+            if self._purpose is not Purpose.ENTER and self.other.raft_id != self._raft_id:
+                raise Mistrusted(why_not_expected(self.other, self._raft_id))
             self.opened.callback(self)
 
     def refused(self, reason: str) -> None:

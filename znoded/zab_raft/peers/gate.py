@@ -113,11 +113,15 @@ class Gate:
         return self.levels.why_too_old(number, other) or self.levels.adopt(number, other)
 
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
-        """Why the acceptor is not taken for the member that was dialled; empty if it is."""
+        """Why the acceptor gets no proof; empty if it does.
+
+        One with a later raft id does, although it is not the one that was dialled: it may tell that this member was
+        replaced too.
+        """
         if why := self.why_not_number(other, number):
             return why
-        if not other.blank and other.cell == self.identity.cell and other.raft_id != raft_id:
-            return f"{_name(other)} answered, but raft id {raft_id} was expected"
+        if not other.blank and other.cell == self.identity.cell and other.raft_id < raft_id:
+            return why_not_expected(other, raft_id)
         return self._why_not_member(other)
 
     def why_not_number(self, other: Identity, number: int) -> str:
@@ -174,6 +178,11 @@ class Gate:
                 "`znoded members add`, and start it again"
             )
         return cells
+
+
+def why_not_expected(other: Identity, raft_id: int) -> str:
+    """For an acceptor that has another raft id than the one that was dialled."""
+    return f"{_name(other)} answered, but raft id {raft_id} was expected"
 
 
 def why_replaced(number: int, raft_id: int) -> str:

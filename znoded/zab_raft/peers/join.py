@@ -26,8 +26,10 @@ from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
 
-#: A round ends when all have answered or cannot be reached, or at the latest after so long.
+#: A round ends when all have answered or cannot be reached, or at the latest after so long. That doubles, up to the
+#: maximum, after a round that it has cut short: the way may be long, or the member busy.
 ROUND_S = 2.0
+MAX_ROUND_S = 8.0
 #: Between rounds, and up to as much again.
 PAUSE_S = 0.2
 #: A sole voter needs no answer to found a cluster, so it waits this long for one that has grown around it to dial.
@@ -59,6 +61,7 @@ class Entering:
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
         self._why = ""
+        self._round_s = ROUND_S
         self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
 
@@ -72,7 +75,7 @@ class Entering:
     def _begin_round(self) -> None:
         self._answers.clear()
         self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
-        self._call = self._dialler.reactor.callLater(ROUND_S, self._end_round)
+        self._call = self._dialler.reactor.callLater(self._round_s, self._end_round)
         self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # its file may be out of date
         others = {number: where for number, where in self._addresses.items() if number != self._number}
         for number, address in others.items():
@@ -148,7 +151,8 @@ class Entering:
 
     def _end_round(self) -> None:
         for number in self._asking:
-            self._tell(number, f"timed out after {ROUND_S:g} s")
+            self._tell(number, f"timed out after {self._round_s:g} s")
+        self._round_s = min(2 * self._round_s, MAX_ROUND_S) if self._asking else self._round_s
         self.stop()
         callers = self._dialler.gate.callers
         has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.seed)

@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.zab_raft.core.errors import LostTail
+from znoded.zab_raft.core.errors import CommitConflict, LostTail
 from znoded.zab_raft.core.messages import NO_FLOOR, HardState, LogEnd
 from znoded.zab_raft.errors import (
     RESTORE_BACKUP,
@@ -52,6 +52,8 @@ from znoded.zab_raft.storage.segment import sequence_of
 FILE_NAME = "repair"
 SET_ASIDE = "damaged"
 REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from the leader"
+#: After these failures a member rejoins under a new raft id.
+REJOINS = LostTail | CommitConflict | Excluded
 _HEAD = b"znoded repair\nformat 1\n"
 _NO_PROMISES = Promises(0, 0, NO_FLOOR)
 
@@ -132,7 +134,7 @@ def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
     """The running member fails: leave for its next start what that must know. False if that cannot be stored."""
     try:
-        if isinstance(error, LostTail | Excluded | CellAbandoned):
+        if isinstance(error, REJOINS | CellAbandoned):
             _note(directory, Stage.EXCLUDED, str(error))
         elif isinstance(error, StateDiverged):
             _note(directory, Stage.DIVERGED, str(error))

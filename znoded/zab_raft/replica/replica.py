@@ -14,11 +14,11 @@ from twisted.python.threadpool import ThreadPool
 from znoded.net.call_soon import call_soon_of
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.errors import LostTail, Reason, Refused
+from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import CheckpointFailed, Excluded, FilesChanged
+from znoded.zab_raft.errors import CheckpointFailed, FilesChanged
 from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.peers import Peers
@@ -45,7 +45,7 @@ from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents, Re
 from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.ready_loop import ReadyLoop
-from znoded.zab_raft.replica.repair import note_failure
+from znoded.zab_raft.replica.repair import REJOINS, note_failure
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.start import Recovered
@@ -480,7 +480,7 @@ class Replica:
         if self._node:
             self._elections.withdraw()
         restart = self._application.restart
-        if restart is None or not isinstance(error, LostTail | Excluded | FilesChanged):
+        if restart is None or not isinstance(error, REJOINS | FilesChanged):
             self._on_fatal(error)  # first: it sets a deadline, and the disk may hang
             note_failure(self.directory, error)
         elif note_failure(self.directory, error):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
 from typing import Any
@@ -10,6 +11,7 @@ from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
 from znoded.config.addresses import is_wildcard
+from znoded.zab_raft.core.errors import CommitConflict
 from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import Excluded
@@ -81,7 +83,7 @@ class Startup:
                     self._read_directory(application)
             except Excluded as error:
                 self.close()
-                self._prepare_to_rejoin(error)
+                self._prepare_to_rejoin(error, application)
             if not self.options.standalone:
                 yield self.peers.start()
         except BaseException:
@@ -133,7 +135,7 @@ class Startup:
             self._open_peers()
             self._recovered = None if self.directory.identity.blank else self._recover(application)
 
-    def _prepare_to_rejoin(self, error: Excluded) -> None:
+    def _prepare_to_rejoin(self, error: Excluded, application: Application) -> None:
         _log.error(
             "{error}; this member rejoins its cluster as an empty one, and keeps its files until it is accepted",
             event="excluded",
@@ -141,6 +143,8 @@ class Startup:
         )
         if GIVEN_UP in str(error):
             self._given_up = self.directory.identity.cell
+        if conflict := re.search(CommitConflict.PATTERN, str(error)):
+            application.digests.member_diverged(self.options.storage.member, int(conflict[1]))
         self._open_directory(rejoins=True)
         self.floor, self.knows_cluster = None, True
         self._open_peers()
