@@ -6,7 +6,10 @@ from tests.server.harness import exists, ping
 from tests.server.test_cell_member import FollowersHouse
 from znoded.daemon.front_end import FrontEnd
 from znoded.server.leases import MAX_OUTSTANDING, SLACK_MS
-from znoded.server.session_reports import sessions_in
+from znoded.server.session_reports import report_of, sessions_in
+from znoded.tree.proposals import attach_session
+from znoded.tree.sessions import next_attach
+from znoded.zab_raft.peers.wire import FrameKind
 
 STEP_MS = 25
 PONG = (-2, 0)
@@ -135,6 +138,64 @@ def test_a_ping_after_a_long_silence_waits_for_the_leader(house, silent_ms, repl
     assert client.replies() == replies
     house.confirm()
     assert replies + client.replies() == [PONG]
+
+
+def resume_and_leave(house, client):
+    other = house.connect()
+    other.shake(client.session_id, client.password)
+    other.drop()
+
+
+def attach_elsewhere(house, client):
+    attach = next_attach(client.connection.attach, 2, 0)
+    house.replica.propose([attach_session(0, client.session_id, attach, 10_000)])
+    house.replica.commit()
+
+
+LATE_SIGNS = {
+    "a ping": lambda house, client: client.send(ping()),
+    "pings": lambda house, client: [client.send(ping()) for _ in range(3)],
+    "half a frame": lambda house, client: client.send(ping()[:5]),
+    "a resume": resume_and_leave,
+    "an attach elsewhere": attach_elsewhere,
+    "a keep-alive": lambda house, client: house.member.unconnected.heard(client.connection.live),
+    "a report for a former leader": lambda house, client: house.replica.bus.deliver(
+        3, FrameKind.TELL, report_of([client.session_id])
+    ),
+}
+
+
+@pytest.mark.parametrize("sign", LATE_SIGNS)
+def test_a_late_sign_of_life_that_is_not_confirmed_gains_no_time(house, sign):
+    client = house.client(10_000)
+    house.wait(8_750)
+    house.stop_confirming()
+    LATE_SIGNS[sign](house, client)
+    house.wait(500)
+    assert not client.is_closed
+    house.wait(200)
+    assert client.is_closed
+
+
+def test_a_late_ping_that_is_confirmed_gives_a_new_timeout(house):
+    client = house.client(10_000)
+    house.wait(9_300)
+    client.send(ping())
+    house.wait(9_300)
+    assert (client.replies(), client.is_closed) == ([PONG], False)
+
+
+def test_a_confirmation_that_took_half_of_the_timeout_is_asked_for_again(house):
+    """As at a proxy whose stream is delayed, while its leases are renewed by another connection."""
+    client = house.client(10_000)
+    held = []
+    house.member.gate.confirm = held.append
+    client.send(exists(1, b"/"))
+    house.wait(5_100)
+    held.pop()(True)
+    assert client.replies() == []
+    held.pop()(True)
+    assert client.replies() == [(1, 0)]
 
 
 def test_a_client_that_falls_silent_is_disconnected_before_its_session_can_expire(house):

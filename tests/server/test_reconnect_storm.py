@@ -126,13 +126,13 @@ def test_a_leader_does_not_expire_a_session_whose_attach_is_slow():
     house = House()
     house.now_ms = house.member.state.monotonic_ms()
     house.member.state.monotonic_ms = lambda: house.now_ms
-    resumed, _abandoned = orphans(house, 2)
+    resumed, abandoned = orphans(house, 2)
     (client,) = come_back(house, [resumed])
     run(house, 15, commits=False)
-    assert proposed(house) == {ATTACH: 1, Op.CLOSE_SESSION: 1}
+    assert proposed(house) == {ATTACH: 1}
     house.replica.commit()
     assert client.established()
-    assert list(house.member.tree.sessions) == [resumed[0]]
+    assert list(house.member.tree.sessions) == [resumed[0], abandoned[0]]
 
 
 def test_in_a_storm_new_sessions_wait_and_are_opened_slowly_in_order(house):

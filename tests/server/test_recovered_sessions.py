@@ -12,7 +12,8 @@ from tests.server import harness
 from tests.server.harness import Client, HandReplica, House, close, create, ping, set_data
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.server.housekeeping import HEARING_S
+from znoded.server.expiry import HEARING_S
+from znoded.server.outages import Outages
 from znoded.tree.commands import HEAD, encode_command
 
 
@@ -41,13 +42,20 @@ def recorded_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(harness, "HandReplica", RecordedReplica)
 
 
+def look(house: House) -> None:
+    """Fire the timer of silent sessions, as if the time since the last look had passed without a pause."""
+    house.member._expiry._last_look_ms = now_ms = house.member.state.monotonic_ms()
+    house.member.sessions.outages = Outages(now_ms)
+    house.member._expiry._look()
+
+
 def pass_time(house: House, time_ms: int) -> None:
     """Let the member's clock go on, and its timer of silent sessions fire."""
     now_ms = house.member.state.monotonic_ms() + time_ms
     house.member.state.monotonic_ms = lambda: now_ms  # type: ignore[method-assign]
-    house.member._housekeeping._last_look_ms = now_ms
-    house.member._housekeeping._end_silent_sessions()
+    look(house)
     house.clock.advance(HEARING_S)
+    house.replica.commit()  # the probe
     house.replica.commit()
 
 
@@ -128,11 +136,10 @@ def test_a_client_that_was_not_served_in_time_is_heard_before_its_session_ends()
         mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms),
         mock.patch("time.monotonic", return_value=now_ms / 1000),
     ):
-        house.member._housekeeping._last_look_ms = now_ms
-        house.member._housekeeping._end_silent_sessions()
+        look(house)
         client.send(ping())
         house.clock.advance(HEARING_S)
-        house.replica.commit()
+        assert not house.replica.collected
     assert client.session_id in house.member.tree.sessions
 
 
@@ -142,9 +149,9 @@ def test_a_client_is_not_answered_any_more_once_its_session_is_to_end() -> None:
     client = house.client(timeout_ms=4_000)
     now_ms = house.member.state.monotonic_ms() + 7_000
     with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms):
-        house.member._housekeeping._last_look_ms = now_ms
-        house.member._housekeeping._end_silent_sessions()
+        look(house)
         house.clock.advance(HEARING_S)
+        house.replica.commit()  # the probe
         assert not client.connection.is_reading
         client.connection.go_on()
         assert not client.connection.is_reading, "whatever else it waited for"
@@ -157,15 +164,14 @@ def test_a_session_does_not_end_while_a_pause_is_not_over_for_its_client() -> No
     house = House()
     client = house.client(timeout_ms=4_000)
     now_ms = house.member.state.monotonic_ms() + 7_000
-    housekeeping = house.member._housekeeping
+    expiry = house.member._expiry
     with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms) as clock:
-        housekeeping._last_look_ms = now_ms
-        housekeeping._end_silent_sessions()
+        look(house)
         clock.return_value += 5 * house.member.config.tick_ms
         house.clock.advance(HEARING_S)
-        house.replica.commit()
+        assert not house.replica.collected
         assert client.session_id in house.member.tree.sessions
-        housekeeping._end_silent_sessions()  # it grants the full timeout again
+        expiry._look()  # it grants the full timeout again
         clock.return_value += 4_000 + house.member.config.tick_ms
         pass_time(house, 0)
         assert client.session_id not in house.member.tree.sessions

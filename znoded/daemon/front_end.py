@@ -36,6 +36,7 @@ from znoded.server.connection import NEW, ClientConnection, Received
 from znoded.server.connections import Connections
 from znoded.server.delivery import Delivery
 from znoded.server.drain import Drain, Drainable
+from znoded.server.expiry import SessionExpiry
 from znoded.server.expiry_log import ExpiryLog
 from znoded.server.fair_scheduler import FairScheduler
 from znoded.server.flusher import Flusher
@@ -85,6 +86,8 @@ class Role:
     #: Called with each report to the leader.
     tick: Callable[[], None]
     log_start: Callable[[], None]
+    #: At a member: whether its log has entries that are not applied yet.
+    has_unapplied: Callable[[], bool] = lambda: False
 
 
 def _plain_words(_front_end: FrontEnd[Any], status: ServerStatus) -> Words:
@@ -135,6 +138,7 @@ class FrontEnd(Generic[BackendT]):
         self.listeners = hosting.listeners
         self._on_listening = hosting.on_listening
         self.tree, self.sessions, self.watches = state.tree, state.sessions, state.watches
+        self.sessions.leads = lambda: backend.leads
         self.admission, self.stats = state.admission, state.stats
         #: Called after each batch of commands, when its replies are sent.
         self.applied: Subscribers[[]] = Subscribers()
@@ -242,6 +246,8 @@ class FrontEnd(Generic[BackendT]):
         )
         self.poller = SocketPoller(reactor, router.serve if router else serve_polled) if hosting.has_own_ports else None
         self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
+        self._expiry = SessionExpiry(state, availability, backend, leases, reactor, role.has_unapplied)
+        self.applied.add(self._expiry.applied)
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases)
         self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
@@ -310,6 +316,7 @@ class FrontEnd(Generic[BackendT]):
 
     def _open(self) -> Deferred[None]:
         """Accept connections. Until the member is `serving`, they get four-letter words and no session."""
+        self._expiry.start()
         self._housekeeping.start()
         if self.poller is None:
             return succeed(None)
@@ -359,6 +366,7 @@ class FrontEnd(Generic[BackendT]):
             self._ticking.stop()
             self.leases.report()  # so that each client has its whole timeout to move
         self.leases.stop()
+        self._expiry.stop()
         self._housekeeping.stop()
         self.alarms.stop()
         self.feed.stop()

@@ -25,6 +25,8 @@ class HeardSessions:
         if payload.startswith(ADDRESSES):
             self.addresses.reported(payload, self._last_index())
             return
+        if not self._sessions.leads():
+            return  # it would give a connection here time that the leader does not know of
         now_ms = self._monotonic_ms()
         for session_id in sessions_in(payload):
             live = self._sessions.get(session_id)

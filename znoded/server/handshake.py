@@ -196,6 +196,7 @@ class Handshake:
         availability = self._availability
         is_read_only = availability.is_read_only
         if availability.is_draining or (availability.turns_clients_away and not (is_read_only and request.read_only)):
+            self._count_as_heard(request)
             connection.abort()
             return
         live = self._session_of(request) if request.session_id and not is_read_only else None
@@ -211,6 +212,7 @@ class Handshake:
         may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in state.tree.sessions)
         confirm = self._confirm_upstream if availability.follows else self._gate.confirm if self._gate else None
         if may_be_behind and confirm is not None and not is_confirmed and not is_read_only:
+            self._count_as_heard(request)
             connection.state = OPENING
             self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
@@ -246,6 +248,22 @@ class Handshake:
         if session is None or not hmac.compare_digest(session.password, request.password or b""):
             return None
         return self._state.sessions.get(request.session_id)
+
+    def _count_as_heard(self, request: ConnectRequest) -> None:
+        """A client that asks for its session runs, even if it is refused or this server does not know it yet."""
+        state = self._state
+        if request.session_id in state.tree.moves.ending:
+            return  # it has to time out
+        if (live := self._session_of(request)) is not None:
+            state.sessions.touch(live, state.monotonic_ms())
+        elif not self._backend.standalone and self._valid_password(request):
+            state.sessions.heard.add(request.session_id)
+
+    def _valid_password(self, request: ConnectRequest) -> bytes | None:
+        """The password, if the request has that of a session that is not known to have ended."""
+        tree = self._state.tree
+        password = password_if_not_over(tree, request.session_id) if tree.cell_secret else None
+        return password if password and hmac.compare_digest(password, request.password or b"") else None
 
     def forget(self, connection: ClientConnection) -> None:
         """The connection has its session, or is closed."""
@@ -385,8 +403,8 @@ class Handshake:
         if request.session_id and not state.tree.cell_secret:
             connection.abort()  # nothing is applied here yet, so that no password can be judged
             return
-        password = password_if_not_over(state.tree, request.session_id)
-        if password is not None and hmac.compare_digest(password, request.password or b""):
+        if password := self._valid_password(request):
+            self._count_as_heard(request)
             session_id = request.session_id
         elif request.session_id:
             self._turn_away(connection)

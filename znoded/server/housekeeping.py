@@ -1,12 +1,10 @@
-"""What a member does by the clock: ends silent sessions, sweeps containers and TTL nodes, closes mute connections."""
+"""What a member does by the clock: sweeps containers and TTL nodes, ends lock-delays, closes mute connections."""
 
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
 
 from twisted.internet.task import LoopingCall
-from twisted.logger import Logger
 
 from znoded.net.reactor_types import Reactor
 from znoded.net.wall_clock import wall_ms
@@ -17,25 +15,16 @@ from znoded.server.state import ServerState
 from znoded.server.tree_monitor import TreeMonitor
 from znoded.tree.ages import SKEW_MS, Ages
 from znoded.tree.lock_delay import Delays
-from znoded.tree.proposals import expire_session, sweep_node
+from znoded.tree.proposals import sweep_node
 from znoded.tree.sweep import sweep_candidates
 
-#: Sessions ended at one look, at most: thousands that fall silent together must not stand before everybody's writes.
-EXPIRIES_PER_LOOK = 2_000
-#: The same for nodes swept per round.
+#: Nodes swept per round, at most: they must not stand before everybody's writes.
 SWEEPS_PER_ROUND = 10_000
 LOBBY_CHECK_S = 1.0
-#: Who seems to be silent may have been heard already, and not served, by a process that was busy or stopped until now.
-HEARING_S = 0.1
-#: Between two looks at the sessions, however short a tick is: a hearing is over before the next one begins, and a
-#: process that is a little late does not count as paused.
-LOOK_MS_LEAST = 200
 #: Between two looks at what lock-delays keep: somebody waits for each lock.
 DELAYS_LOOK_S = 0.2
 #: Between two samples of the applied zxid. A TTL node may live this much longer.
 AGES_SAMPLE_S = 0.2
-
-log = Logger()
 
 
 class Housekeeping:
@@ -49,17 +38,13 @@ class Housekeeping:
         self._limiter = limiter
         self._backend = backend
         self._reactor = reactor
-        self._last_look_ms = 0
-        self._ending: Any = None
         self._delays = Delays()
         self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
         self._wall_offset_ms = 0  # from the monotonic clock, at the start
         state.tree.history.aged_revision = -1  # no age is known before `start`
-        self._look_ms = max(state.config.tick_ms, LOOK_MS_LEAST)
         tree = state.config.tree
         self._timers = (
-            (LoopingCall(self._end_silent_sessions), self._look_ms / 1000),
             (LoopingCall(self._end_delays), DELAYS_LOOK_S),
             (LoopingCall(self._sample_ages), AGES_SAMPLE_S),
             (LoopingCall(self._sweep), tree.sweep_interval_ms / 1000),
@@ -70,9 +55,9 @@ class Housekeeping:
 
     def start(self) -> None:
         """Start all timers."""
-        self._last_look_ms = self._state.monotonic_ms()
-        self._wall_offset_ms = wall_ms() - self._last_look_ms
-        self._ages = Ages(self._state.tree.zxid, self._last_look_ms, 0 if self._backend.standalone else SKEW_MS)
+        now_ms = self._state.monotonic_ms()
+        self._wall_offset_ms = wall_ms() - now_ms
+        self._ages = Ages(self._state.tree.zxid, now_ms, 0 if self._backend.standalone else SKEW_MS)
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
         self._look_at_tree()
@@ -82,44 +67,6 @@ class Housekeeping:
         for timer, _ in self._timers:
             if timer.running:
                 timer.stop()
-        if self._ending is not None and self._ending.active():
-            self._ending.cancel()
-
-    def _end_silent_sessions(self) -> None:
-        state = self._state
-        now_ms = state.monotonic_ms()
-        gap_ms = now_ms - self._last_look_ms
-        self._last_look_ms = now_ms
-        if gap_ms > 2 * self._look_ms:
-            # The process was paused, so it could not hear its clients: nobody's silence counts.
-            log.warn(
-                "process stalled for {gap_ms} ms (CPU starvation, swap or VM pause); session timeouts were reset",
-                gap_ms=gap_ms,
-            )
-            if self._backend.standalone:
-                state.sessions.grant_all(now_ms)
-            else:
-                state.sessions.postpone_all(now_ms)
-        elif self._availability.ends_sessions:
-            self._ending = self._reactor.callLater(HEARING_S, self._after_hearing, now_ms)
-        else:
-            state.sessions.pass_over()
-
-    def _after_hearing(self, now_ms: int) -> None:
-        """End the sessions that were silent at `now_ms` and were not heard since."""
-        state = self._state
-        late_ms = state.monotonic_ms() - now_ms - HEARING_S * 1000
-        if not self._availability.ends_sessions or late_ms > self._look_ms:
-            return  # in the latter case it was paused meanwhile, and has not heard them yet: the next look sees
-        time_ms, term = wall_ms(), self._backend.term
-        ended = state.sessions.due(now_ms, EXPIRIES_PER_LOOK)
-        commands = [expire_session(time_ms, live.session_id, live.attach, term) for live in ended]
-        if commands and not self._backend.propose_ahead_of_reads(commands):
-            state.sessions.reopen(ended)
-            return
-        for live in ended:
-            if live.connection is not None:
-                live.connection.stop_reading()  # an answer would let its client count on another timeout
 
     def _end_delays(self) -> None:
         """Every member looks at what a lock-delay keeps, so that whoever leads next knows since when."""

@@ -108,7 +108,7 @@ class Leases:
         self._take_heard()
         now_ms = self._clock_ms()
         for session_id, (_, reported_ms) in list(self._unconfirmed.items()):
-            if (live := self._live_session(session_id)) and now_ms - reported_ms > live.timeout_ms:
+            if (live := self._live_session(session_id)) is None or now_ms - reported_ms > live.timeout_ms:
                 del self._unconfirmed[session_id]
         self._tell(self._unconfirmed)
 

@@ -168,11 +168,14 @@ class Pipeline:
                         commands = []
                     data = self._to_serve(connection, data)
                 live = connection.live
-                if gated and live is not None and heard_ms - live.heard_ms > live.timeout_ms >> 1 and data and gate:
-                    # A lease does not cover so long a silence: the leader may be expiring the session.
-                    gate.hold(connection, data)
-                    self._state.sessions.touch(live, heard_ms)
-                    continue
+                if gate and live is not None and heard_ms - live.heard_ms > live.timeout_ms >> 1 and data:
+                    # A lease does not cover so long a silence, nor so old a confirmation: the session may be expiring.
+                    if not confirmed or held_s * 2000 > live.timeout_ms:
+                        gate.hold(connection, data)
+                        self._state.sessions.touch(live, heard_ms)
+                        continue
+                    live.heard_ms = heard_ms
+                    note_heard(live.session_id)
                 append = connection.out.append
                 pending = connection.pending
                 # Without the required login nothing takes a fast path, and `_answer` refuses it.

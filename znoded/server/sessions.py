@@ -6,8 +6,10 @@ takes effect only through the log.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
+
+from znoded.server.outages import Outages
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -53,6 +55,9 @@ class SessionTracker:
         self._buckets: dict[int, list[LiveSession]] = {}
         self._keeps_buckets = True
         self._postponed_ms = 0
+        self.outages = Outages(now_ms)
+        #: Whether this process is the leader, so that what it hears counts without a report.
+        self.leads: Callable[[], bool] = lambda: True
         self._next_bucket_ms = self._boundary_after(now_ms)
         self._overdue: list[LiveSession] = []
         #: How many ended because this member decided so.
@@ -68,21 +73,29 @@ class SessionTracker:
         """Start to watch over a session, with its full timeout ahead of it."""
         live = LiveSession(session_id, timeout_ms, now_ms, attach)
         self._sessions[session_id] = live
-        self._put(live, now_ms)
+        self._put(live)
         return live
 
     def touch(self, live: LiveSession, now_ms: int) -> None:
-        """This process heard the session's client."""
-        live.heard_ms = now_ms
+        """This process heard the session's client.
+
+        A lease covers no silence of more than half the timeout. After one, a connection gains no time until the leader
+        has confirmed a request of it (see the pipeline): the leader may never get this report.
+        """
         self.heard.add(live.session_id)
+        is_late = now_ms - live.heard_ms > live.timeout_ms >> 1
+        if not (is_late and (live.connection or live.former)) or self.leads():
+            live.heard_ms = now_ms
 
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
         """A client came back for its session, with a timeout negotiated anew."""
-        live.heard_ms = now_ms
-        if timeout_ms < live.timeout_ms:
-            live.timeout_ms = timeout_ms
-            self._put(live, now_ms)  # its old bucket would be too late
-        live.timeout_ms = timeout_ms
+        if live.former is None:
+            live.heard_ms = now_ms
+        else:
+            self.touch(live, now_ms)  # the leader may have applied the attach much earlier
+        is_shorter, live.timeout_ms = timeout_ms < live.timeout_ms, timeout_ms
+        if is_shorter:
+            self._put(live)  # its old bucket would be too late
 
     def remove(self, session_id: int) -> LiveSession | None:
         """Forget a session that ended; its entry in a bucket is dropped when that comes due."""
@@ -97,18 +110,24 @@ class SessionTracker:
 
     def due(self, now_ms: int, limit: int) -> list[LiveSession]:
         """At most `limit` sessions whose time is up at `now_ms`. Each is marked closing and given out once."""
-        self._empty_buckets(now_ms)
         ended: list[LiveSession] = []
-        while self._overdue and len(ended) < limit:
+        while len(ended) < limit and self.has_due(now_ms):
             live = self._overdue.pop()
-            if live.closing or self._sessions.get(live.session_id) is not live:
-                continue
-            if self._deadline_ms(live) > now_ms:
-                self._put(live, self._silent_since_ms(live))
-                continue
             live.closing = True
             ended.append(live)
         return ended
+
+    def has_due(self, now_ms: int) -> bool:
+        """Whether `due` would give out a session. That one is then the last of `_overdue`."""
+        self._empty_buckets(now_ms)
+        while self._overdue:
+            live = self._overdue[-1]
+            if not live.closing and self._sessions.get(live.session_id) is live:
+                if self._deadline_ms(live) <= now_ms:
+                    return True
+                self._put(live)
+            self._overdue.pop()
+        return False
 
     def pass_over(self) -> None:
         """Another process ends sessions. No buckets are kept until `due` is called, so sessions cost no time here."""
@@ -152,13 +171,11 @@ class SessionTracker:
         return (time_ms // self._tick_ms + 1) * self._tick_ms
 
     def _deadline_ms(self, live: LiveSession) -> int:
-        return self._boundary_after(self._silent_since_ms(live) + live.timeout_ms)
+        silent_since_ms = max(live.heard_ms, self._postponed_ms)
+        return self._boundary_after(self.outages.timed_out_ms(silent_since_ms, live.timeout_ms))
 
-    def _silent_since_ms(self, live: LiveSession) -> int:
-        return max(live.heard_ms, self._postponed_ms)
-
-    def _put(self, live: LiveSession, silent_since_ms: int) -> None:
+    def _put(self, live: LiveSession) -> None:
         if not self._keeps_buckets:
             return
-        live.bucket_ms = max(self._boundary_after(silent_since_ms + live.timeout_ms), self._next_bucket_ms)
+        live.bucket_ms = max(self._deadline_ms(live), self._next_bucket_ms)
         self._buckets.setdefault(live.bucket_ms, []).append(live)

@@ -41,6 +41,11 @@ def expire_session(time_ms: int, session: int, attach: int, term: int) -> bytes:
     return encode_command(time_ms, session, attach, EXPIRY_SEQUENCE, Op.CLOSE_SESSION, b"", encode_long(term))
 
 
+def commit_probe(time_ms: int) -> bytes:
+    """Of no effect at any feature level: the expiry of session 0, which never exists."""
+    return expire_session(time_ms, 0, 0, 0)
+
+
 def sweep_node(time_ms: int, path: bytes, mzxid: int, pzxid: int) -> bytes:
     """Delete an empty container or TTL node, or a kept ephemeral; of no effect if it changed since these zxids."""
     record = encode_ustring(path) + encode_long(mzxid) + encode_long(pzxid)
