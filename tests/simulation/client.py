@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 from itertools import takewhile
+from math import inf
 from typing import TYPE_CHECKING
 
 from tests.jute.factory import request
@@ -53,6 +54,8 @@ class Client:
         self.writes_sent = 0
         self.wants_to_close = False
         self.paused_until_s = 0.0
+        #: Until then it opens no connection, and sends no ping.
+        self.backs_off_until_s = self.silent_until_s = 0.0
         self._password = bytes(16)
         self._last_zxid = 0
         self._line_zxid = 0
@@ -88,7 +91,10 @@ class Client:
     # ---- connections
 
     def _connect(self) -> None:
-        if self.line is not None:
+        if self.line is not None or self.backs_off_until_s == inf:
+            return
+        if self.world.now_s < self.backs_off_until_s:
+            self.world.at_time(self.backs_off_until_s, "has backed off", self._connect)
             return
         machine = self.simulation.some_server(self.world.chance, lambda each: each.is_listening)
         if machine is None:
@@ -97,6 +103,8 @@ class Client:
         line = self.simulation.line(machine, self._frame, self._lost)
         self.line = line
         self._is_open = False
+        if self.session_id:
+            line.greeted = partial(self.simulation.sessions.resume_arrived, self.session_id, machine)
         line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
         self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
 
@@ -110,6 +118,11 @@ class Client:
             self.line.give_up()
             self._lost()
 
+    def die(self) -> None:
+        """It never comes back."""
+        self.backs_off_until_s = inf
+        self.leave()
+
     def _lost(self) -> None:
         self.line = None
         self._is_open = False
@@ -118,7 +131,9 @@ class Client:
 
     def _keep_alive(self) -> None:
         timeout_s = self.timeout_ms / 1000
-        if self._is_open:
+        if self.backs_off_until_s == inf:
+            return
+        if self._is_open and self.world.now_s >= self.silent_until_s:
             if self.world.now_s - self._heard_s > timeout_s * 2 / 3:
                 self.world.note(f"client {self.number} hears nothing")
                 self.leave()

@@ -8,6 +8,7 @@ more. For keep-alives of the native API, X8 says the same.
 from __future__ import annotations
 
 import random
+from math import inf
 from typing import TYPE_CHECKING
 
 from tests.simulation import calls
@@ -44,6 +45,24 @@ class IdleHolder(Client):
             self._ask(calls.create(b"/e%d" % self.number, b"", CreateFlags.EPHEMERAL))
             if self._watches:
                 self._ask(calls.add_watch(REGISTERS[0], calls.WatchKind.PERSISTENT))
+
+
+def ping_late(simulation: Simulation, holder: IdleHolder, silent_share: float) -> None:
+    """The holder is silent for this share of its timeout and then pings, just after its server lost its uplink."""
+    world, timeout_s = simulation.world, holder.timeout_ms / 1000
+    simulation.reached["late ping"] += 1
+    holder.silent_until_s = inf
+    holder._ask(calls.ping())
+    simulation.let_pass(silent_share * timeout_s)
+
+    def ping() -> None:
+        if holder.is_connected:
+            holder._ask(calls.ping())
+
+    if holder.is_idle:
+        world.at(0.001, "pings late", ping)
+        simulation.features.blocked_streams.silence(holder, "its server's uplink")
+    holder.silent_until_s = 0.0
 
 
 class ConnectedWitness:

@@ -14,6 +14,7 @@ from znoded.tree.commands import HEAD
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
+    from tests.simulation.proxies import Server
     from tests.simulation.simulation import Simulation
 
 TOUCHES_KEPT = 12
@@ -42,6 +43,14 @@ class SessionWitness:
         """A member or a proxy heard a session."""
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
+
+    def resume_arrived(self, session_id: int, server: Server) -> None:
+        """A client asked for its session. It runs, whether or not the server takes it.
+
+        A session that a tenant's move is ending cannot be resumed, and is meant to time out.
+        """
+        if server.serves and session_id not in server.member.tree.moves.ending:
+            self.touched(session_id, server.number)
 
     def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
         """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked (X8).

@@ -1,0 +1,55 @@
+"""A storage outage costs no running client its session, and a dead client's session still expires."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.simulation.laws import simulated
+from tests.simulation.outages import FAULTS, SCOPES, Outages
+from tests.simulation.test_connected import SEED, Calm
+from tests.simulation.trouble import Trouble
+
+
+class Alone(Calm):
+    def _drawn_trouble(self) -> Trouble:
+        return replace(super()._drawn_trouble(), members=1)
+
+
+class Standalone(Alone):
+    def config_of(self, number: int):
+        self.operator.files[number] = {}
+        return super().config_of(number)
+
+
+@contextmanager
+def outages(directory: Path, kind: type[Calm] = Calm, is_idle: bool = False) -> Iterator[Outages]:
+    simulation = kind(SEED, directory)
+    simulation.is_quiet = is_idle
+    with simulated(simulation):
+        simulation.begin()
+        yield Outages(simulation)
+
+
+@pytest.mark.parametrize("scope", SCOPES)
+@pytest.mark.parametrize("fault", FAULTS)
+def test_x10_holds_in_a_busy_cluster(tmp_path: Path, fault: str, scope: str) -> None:
+    with outages(tmp_path) as outage:
+        outage.once(fault, scope)
+
+
+@pytest.mark.parametrize("kind", [Calm, Alone, Standalone])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_x10_holds_where_nobody_writes(tmp_path: Path, fault: str, kind: type[Calm]) -> None:
+    with outages(tmp_path, kind, is_idle=True) as outage:
+        outage.once(fault, "all")
+
+
+@pytest.mark.parametrize(("fault", "scope"), [("paused", "all"), ("full", "followers"), ("slow", "all")])
+def test_l3_a_dead_client_expires_although_the_outages_repeat(tmp_path: Path, fault: str, scope: str) -> None:
+    with outages(tmp_path) as outage:
+        outage.repeatedly(fault, scope)
