@@ -126,7 +126,9 @@ def test_time_in_which_the_writes_of_another_member_wait_does_not_count(monkeypa
 
 def test_time_in_which_the_leader_confirms_no_read_does_not_count(monkeypatch):
     house = Follower(monkeypatch)
-    house.replica.leads = True
+    house.member.sessions.outages = Outages(house.now_ms)  # on the test's clock
+    house.wait(2_100)
+    house.replica.leads, house.member.tree.term = True, house.replica.term
     client = house.client(4_000)
     house.stop_confirming()
     house.wait(20_000)
@@ -135,7 +137,7 @@ def test_time_in_which_the_leader_confirms_no_read_does_not_count(monkeypatch):
     assert not house.replica.collected
     while not house.replica.collected:
         house.wait(STEP_MS)
-        assert house.clock.seconds() < 30
+        assert house.clock.seconds() < 32
     house.replica.commit()
     house.replica.commit()
     assert client.session_id not in house.member.tree.sessions
