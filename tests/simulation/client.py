@@ -27,6 +27,7 @@ from znoded.jute.primitives import Reader
 from znoded.tree import acl
 
 if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
     from tests.simulation.simulation import Simulation
 
 HANDSHAKE_PATIENCE_S = 1.0
@@ -56,6 +57,8 @@ class Client:
         self.paused_until_s = 0.0
         #: Until then it opens no connection, and sends no ping.
         self.backs_off_until_s = self.silent_until_s = 0.0
+        #: The one member that it tries, for as long as that belongs to the cluster.
+        self.only_server: Machine | None = None
         self._password = bytes(16)
         self._last_zxid = 0
         self._line_zxid = 0
@@ -96,7 +99,10 @@ class Client:
         if self.world.now_s < self.backs_off_until_s:
             self.world.at_time(self.backs_off_until_s, "has backed off", self._connect)
             return
-        machine = self.simulation.some_server(self.world.chance, lambda each: each.is_listening)
+        only = None if self.only_server is None or self.only_server.is_former_member else self.only_server
+        machine = self.simulation.some_server(
+            self.world.chance, lambda each: each.is_listening and only in (None, each)
+        )
         if machine is None:
             self.world.at(0.1, "no member", self._connect)
             return

@@ -61,9 +61,10 @@ class Outages:
         return holder
 
     def once(self, fault: str, scope: str) -> None:
-        """One client dies, and others keep trying. If nothing commits, two more return only after the outage.
+        """One client dies, and others keep trying, one of them only at a member that is hit.
 
-        One of these backs off once it is disconnected. The other's timeout is nearly over when the outage begins.
+        If nothing commits, two more return only after the outage. One of these backs off once it is disconnected. The
+        other's timeout is nearly over when the outage begins.
         """
         simulation, world = self._simulation, self._simulation.world
         dead, patient, late, *eager = (self.holder() for _ in range(6))
@@ -76,6 +77,8 @@ class Outages:
             late.backs_off_until_s = patient.backs_off_until_s = returns_s
             late.leave()
             simulation.let_pass(0.7 * TIMEOUT_S)
+        eager[0].only_server = disks[0]
+        eager[0].leave()
         dead.die()
         self._begin(fault, disks)
         simulation.let_pass(lasts_s)
