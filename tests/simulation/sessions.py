@@ -47,9 +47,10 @@ class SessionWitness:
     def resume_arrived(self, session_id: int, server: Server) -> None:
         """A client asked for its session. It runs, whether or not the server takes it.
 
-        A session that a tenant's move is ending cannot be resumed, and is meant to time out.
+        A session that a tenant's move is ending cannot be resumed, and is meant to time out. A server that has
+        applied nothing yet cannot check a password.
         """
-        if server.serves and session_id not in server.member.tree.moves.ending:
+        if server.serves and server.member.tree.cell_secret and session_id not in server.member.tree.moves.ending:
             self.touched(session_id, server.number)
 
     def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
