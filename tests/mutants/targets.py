@@ -71,6 +71,7 @@ LEASES = Room(
     leases.MUTANTS,
     [
         "tests/server/test_leases.py",
+        "tests/server/test_outages.py",
         "tests/api/test_pending_expiry.py",
         "tests/proxy/test_proposals.py",
         "tests/proxy/test_report_link.py",

@@ -10,6 +10,7 @@ from tests.simulation.catch_up import CatchUp
 from tests.simulation.connected import ConnectedWitness, IdleHolder
 from tests.simulation.lost_data import LostData
 from tests.simulation.moves import Moves
+from tests.simulation.outages import Outages
 from tests.simulation.rules import Rules
 from tests.simulation.settings import Settings
 from tests.simulation.tenants import Tenant
@@ -68,3 +69,4 @@ class Features:
         self.lost_data.check()
         self.moves.finish()
         self.blocked_streams.finish()
+        Outages(self._simulation).finish()

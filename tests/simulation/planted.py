@@ -28,9 +28,10 @@ from znoded.member.leadership import Leadership
 from znoded.net.wall_clock import wall_ms
 from znoded.server import pipeline, set_watches
 from znoded.server.delivery import Delivery
+from znoded.server.expiry import SessionExpiry
 from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
-from znoded.server.housekeeping import Housekeeping
+from znoded.server.outages import Outages
 from znoded.server.pipeline import Pipeline
 from znoded.server.sessions import SessionTracker
 from znoded.tree.ages import Ages
@@ -159,13 +160,13 @@ def _touches_are_not_heard_by_the_leader() -> list[Plant]:
 
 def _a_paused_leader_goes_on_to_expire() -> list[Plant]:
     def change(end: Any) -> Any:
-        def blind(housekeeping: Any) -> None:
-            housekeeping._last_look_ms = housekeeping._state.monotonic_ms()
-            end(housekeeping)
+        def blind(expiry: Any) -> None:
+            expiry._last_look_ms = expiry._state.monotonic_ms()
+            end(expiry)
 
         return blind
 
-    return [(Housekeeping, "_end_silent_sessions", change)]
+    return [(SessionExpiry, "_look", change), (Outages, "note", lambda _: lambda *arguments: None)]
 
 
 def _notified_behind_the_replies() -> list[Plant]:
