@@ -74,16 +74,13 @@ class Changes:
         return leaving
 
     async def replace_lost_disk(self) -> None:
-        """A member without its disk is kept out until it is removed and added again."""
+        """A member without its disk is replaced by the leader."""
         member = random.choice(self._members)
         await asyncio.to_thread(member.kill)
         member.wipe()
-        member.configure(self._members)
-        await self._is_kept_out(member, "remove the member and add it again with reconfig")
-        member.wipe()
-        self._members.remove(member)
-        await self._operator.change(leaving=[member])
-        await self._add([member])
+        self._launch([member])
+        await self._cell.all_serve()
+        await settled(self._cell, self._members)
 
     async def restart_with_disk(self) -> None:
         """A member that was killed comes back by itself."""

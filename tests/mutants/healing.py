@@ -26,6 +26,11 @@ MUTANTS = [
 SIMULATED = [
     Mutant("nobody-is-replaced", "replica/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
     Mutant("excluded-member-stays-down", "replica/startup.py", "except Excluded as error", "except () as error"),
-    Mutant("successor-is-not-asked", "peers/gate.py", "other.raft_id < raft_id:", "other.raft_id != raft_id:"),
+    Mutant(
+        "successor-is-not-asked",
+        "peers/gate.py",
+        "other.raft_id <= self.highest_id:\n            return why",
+        "other.raft_id:\n            return why",
+    ),
     Mutant("old-files-are-deleted", "replica/rejoin.py", "shutil.move(source, target)", "os.remove(source)"),
 ]

@@ -9,7 +9,18 @@ import pytest
 
 CORE = Path(__file__).parents[3] / "znoded" / "zab_raft" / "core"
 SOURCES = sorted(CORE.glob("*.py"))
-ALLOWED = {"__future__", "collections", "dataclasses", "enum", "functools", "itertools", "operator", "typing", "znoded"}
+ALLOWED = {
+    "__future__",
+    "bisect",
+    "collections",
+    "dataclasses",
+    "enum",
+    "functools",
+    "itertools",
+    "operator",
+    "typing",
+    "znoded",
+}
 
 
 def imports_of(path: Path) -> set[str]:

@@ -298,7 +298,7 @@ def test_s12_a_follower_commits_no_further_than_what_it_was_shown() -> None:
 
 def test_b33_a_member_that_lost_what_it_acknowledged_stops_for_good() -> None:
     cell = Cell()
-    with pytest.raises(LostTail, match="let it join under a new id"):
+    with pytest.raises(LostTail, match="has to join under a new id"):
         cell.step(Heartbeat(1, 2, 1, 5, 0))
     with pytest.raises(LostTail):
         cell[2].tick()

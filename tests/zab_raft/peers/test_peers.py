@@ -471,7 +471,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
             loop.run_until(lambda: dialled.count(refuses) > 2)
     found = sorted(told(events, "no answer from member"))
     assert len(found) == 4
-    whys = ("Connection refused", "nowhere", "timed out after 0.5 s", "it closed the connection")
+    whys = ("Connection refused", "nowhere", "timed out", "it closed the connection")
     for line, number, why in zip(found, (2, 3, 4, 5), whys, strict=True):
         prefix = f"no answer from member {number} at {addresses[number]}: "
         assert line.startswith(prefix)

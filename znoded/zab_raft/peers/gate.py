@@ -115,12 +115,12 @@ class Gate:
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
         """Why the acceptor gets no proof; empty if it does.
 
-        One with a later raft id does, although it is not the one that was dialled: it may tell that this member was
+        One with a raft id that is new here does, although it is not the one that was dialled: it may tell that this member was
         replaced too.
         """
         if why := self.why_not_number(other, number):
             return why
-        if not other.blank and other.cell == self.identity.cell and other.raft_id < raft_id:
+        if not other.blank and other.cell == self.identity.cell and raft_id != other.raft_id <= self.highest_id:
             return why_not_expected(other, raft_id)
         return self._why_not_member(other)
 

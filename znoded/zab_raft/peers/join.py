@@ -151,7 +151,7 @@ class Entering:
 
     def _end_round(self) -> None:
         for number in self._asking:
-            self._tell(number, f"timed out after {self._round_s:g} s")
+            self._tell(number, "timed out")
         self._round_s = min(2 * self._round_s, MAX_ROUND_S) if self._asking else self._round_s
         self.stop()
         callers = self._dialler.gate.callers
