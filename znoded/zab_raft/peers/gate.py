@@ -115,8 +115,8 @@ class Gate:
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
         """Why the acceptor gets no proof; empty if it does.
 
-        One with a raft id that is new here does, although it is not the one that was dialled: it may tell that this member was
-        replaced too.
+        One with a raft id that is new here does, although it is not the one that was dialled: it may tell that
+        this member was replaced too.
         """
         if why := self.why_not_number(other, number):
             return why
