@@ -91,12 +91,13 @@ class OneQuorum:
         faults[name]()
 
     def _has_progressed(self, probes: Probes) -> bool:
-        for machine in self._healthy:
+        members = [each for each in self._healthy if not each.is_former_member]  # a change under way may remove one
+        for machine in members:
             machine.start()  # as its supervisor would
             if machine.serves and machine not in self._written and self._writing.get(machine) is not machine.process:
                 self._writing[machine] = machine.process
                 machine.run(partial(self._write, machine))
-        return len(self._written) == len(self._healthy) and probes.all_ready(self._healthy)
+        return self._written.issuperset(members) and probes.all_ready(members)
 
     def _write(self, machine: Machine) -> None:
         """A session is opened and closed."""

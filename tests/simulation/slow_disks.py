@@ -57,12 +57,17 @@ class SlowDisks:
         return self.elected()
 
     def elected(self) -> Machine:
-        simulation = self._simulation
-        simulation.let_pass(ELECTION_WRITES * self._write_s, until=simulation.leader)
-        leader = simulation.leader()
+        self._simulation.let_pass(ELECTION_WRITES * self._write_s, until=self._winner)
+        leader = self._winner()
         require(leader is not None, "L3", f"no leader within {ELECTION_WRITES} writes of the slow disks")
         assert leader is not None
         return leader
+
+    def _winner(self) -> Machine | None:
+        """The election goes on while a rival of the leader is a candidate for a later term."""
+        leader = self._simulation.leader()
+        terms = [each.replica.term for each in self._simulation.machines.values() if each.has_entered]
+        return leader if leader and leader.replica.term == max(terms) else None
 
     def watch(self, leader: Machine) -> None:
         """It stays, and commits what clients ask for."""

@@ -16,6 +16,7 @@ from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
+from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord
 from znoded.zab_raft.storage.directory import CLUSTER_FORMAT, Meta
 
@@ -100,4 +101,7 @@ def _raises_level(entry: Entry) -> bool:
 
 def _format_of(machine: Machine) -> int:
     path = machine.path / "meta"
-    return Meta.decode(path.read_bytes(), str(path)).format if path.exists() else CLUSTER_FORMAT
+    try:
+        return Meta.decode(path.read_bytes(), str(path)).format if path.exists() else CLUSTER_FORMAT
+    except FileDamaged:
+        return 0  # no version opens it, and only the current one replaces it
