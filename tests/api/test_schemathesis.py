@@ -52,7 +52,6 @@ def test_the_answers_are_those_of_the_document(url: str, session: str, operation
         max_examples=15,
         deadline=None,
         suppress_health_check=list(HealthCheck),
-        derandomize=True,
         phases=[Phase.generate],
     )
     @given(operation.as_strategy(generation_mode=mode))
