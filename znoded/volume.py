@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 
 #: What a file system, a file server or Windows puts there. So do names that begin with a dot, such as `.snapshot`.
 _OF_THE_VOLUME = frozenset(
@@ -16,3 +17,9 @@ CATCHING_UP_FILE = ".catching-up"
 def contents_of(path: str) -> set[str]:
     """The names in a directory, without those that belong to its volume. Raises OSError."""
     return {name for name in os.listdir(path) if not name.startswith(".")} - _OF_THE_VOLUME
+
+
+def paths_in(path: str, folders: Iterable[str]) -> list[str]:
+    """The contents of those of the folders that exist, as paths from `path`. Raises OSError."""
+    present = [folder for folder in folders if os.path.isdir(os.path.join(path, folder))]
+    return [os.path.join(each, name) for each in present for name in sorted(contents_of(os.path.join(path, each)))]

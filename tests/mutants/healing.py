@@ -32,5 +32,5 @@ SIMULATED = [
         "other.raft_id <= self.highest_id:\n            return why",
         "other.raft_id:\n            return why",
     ),
-    Mutant("old-files-are-deleted", "replica/rejoin.py", "shutil.move(source, target)", "os.remove(source)"),
+    Mutant("old-files-are-deleted", "replica/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
 ]

@@ -49,8 +49,9 @@ class StartMarker:
         replica, now_s = self._replica, self._reactor.seconds()
         if not (replica.has_entered or replica.waits_for_peers):
             return
-        self._search_end_s = self._search_end_s or now_s + SEARCH_S
-        self._mark(now_s < self._search_end_s or replica.has_leader or bool(replica.lacks_role))
+        if not self._search_end_s or replica.has_leader or (replica.lacks_role and not replica.has_entered):
+            self._search_end_s = now_s + SEARCH_S
+        self._mark(now_s < self._search_end_s)
         if replica.has_leader and not replica.lacks_role and not self._is_confirming:
             self._is_confirming = True
             replica.confirm_reads(self._answered)

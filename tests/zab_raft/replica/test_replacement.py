@@ -1,5 +1,7 @@
 """A member that has lost its data comes back by itself, and nobody else takes its place."""
 
+import errno
+import os
 import shutil
 
 import pytest
@@ -53,6 +55,7 @@ LOSSES = {
     "no meta": lambda member: (member.directory / "meta").unlink(),
     "damaged meta": lambda member: flip_byte(member.directory / "meta", 40),
     "damaged peers": lambda member: flip_byte(member.directory / "peers", 25),
+    "damaged renewals": lambda member: (member.directory / "renewals").write_text("znoded renewals\n"),
 }
 
 
@@ -188,6 +191,39 @@ def test_the_first_and_the_latest_files_are_kept(cell):
         await_role(cell, 3)
     kept = {each.parent.name: each.read_bytes() for each in cell[3].directory.glob("replaced/*/meta")}
     assert kept == {"first": metas[0], "latest": metas[2]}
+
+
+def test_files_on_a_volume_of_their_own_stay_there(cell, monkeypatch):
+    member, rename = cell[3], os.rename
+    log = member.directory / "log"
+
+    def rename_within_a_volume(source, target):
+        if str(source).startswith(f"{log}/") != str(target).startswith(f"{log}/"):
+            raise OSError(errno.EXDEV, "another volume")
+        rename(source, target)
+
+    member.kill()
+    exclude(member)
+    before = {each.name: each.read_bytes() for each in log.iterdir()}
+    monkeypatch.setattr(os, "rename", rename_within_a_volume)
+    member.start()
+    await_role(cell, 3)
+    assert {each.name: each.read_bytes() for each in log.glob(".replaced/first/*")} == before
+    member.kill()
+    member.start()
+    await_role(cell, 3)
+    assert raft_id(cell, 3) == 4
+
+
+@pytest.mark.parametrize("folder", [".", "log", "state"])
+def test_a_volume_that_is_mounted_under_a_running_member_is_noticed(cell, folder):
+    directory, path = cell[3].replica.directory, cell[3].directory / folder
+    cell.write(1, 3)
+    assert not directory.has_other_files()
+    hidden = path.rename(cell[3].directory.with_name("hidden"))
+    assert not directory.has_other_files()
+    shutil.copytree(hidden, path)
+    assert directory.has_other_files()
 
 
 @pytest.mark.parametrize("syncs", range(7))

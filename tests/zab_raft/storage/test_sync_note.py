@@ -67,13 +67,22 @@ def test_any_flipped_bit_in_the_last_record_is_refused_and_salvaged(quick_path: 
 
 
 @pytest.mark.parametrize("last", [WRITE, VOTE], ids=["write", "vote"])
-@pytest.mark.parametrize("offset", [0, HEADER_BYTES, 144])
+@pytest.mark.parametrize("offset", [HEADER_BYTES, 144])
 def test_zeros_over_the_end_are_refused_and_salvaged(quick_path: Path, last: Batch, offset: int) -> None:
     segment, _ = noted(quick_path, last)
     zero_bytes(segment, offset, 4096)
     with pytest.raises(LogDamaged, match=f"{segment} is damaged at offset"):
         read(quick_path)
     assert salvage(str(quick_path)) == PROMISES[last]
+
+
+@pytest.mark.parametrize("is_final", [False, True])
+def test_zeroed_segment_is_refused_and_salvaged_only_if_nothing_can_have_followed(quick_path, is_final) -> None:
+    segment, _ = noted(quick_path, is_final=is_final)
+    zero_bytes(segment, 0, 4096)
+    with pytest.raises(LogDamaged, match=f"{segment} is damaged at offset"):
+        read(quick_path)
+    assert salvage(str(quick_path)) == (PROMISES[WRITE] if is_final else None)
 
 
 @pytest.mark.parametrize("is_final", [False, True])

@@ -17,6 +17,7 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 
 FORMAT = 1
+FILE_NAME = "renewals"
 _HEAD = f"znoded renewals\nformat {FORMAT}\n"
 
 _log = Logger()
@@ -53,7 +54,7 @@ class Renewals:
 
     def __init__(self, directory: str, files: Files | None = None) -> None:
         """Read the file, if there is one. Raises DirectoryError if it is damaged."""
-        self._path = os.path.join(directory, "renewals")
+        self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._records: list[Renewal] = []
         try:

@@ -18,12 +18,12 @@ from enum import Enum
 
 from znoded import __version__
 from znoded.feature_level import CURRENT, Level
-from znoded.volume import contents_of
+from znoded.volume import contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES, INCARNATION_BYTES, NO_CELL, Identity
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.files import FILE_MODE, Files
-from znoded.zab_raft.storage.log_location import LOCATION_FILE, separate_log
+from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, separate_log
 
 #: The newest format; this version reads all up to it. In format 2 the log of a standalone member holds Raft's own
 #: entries beside commands, which a release that reads only format 1 refuses.
@@ -179,10 +179,13 @@ class DataDirectory:
                 raise DirectoryError(
                     f"cannot create the data directory: {each} or one of its parents is not a directory"
                 ) from error
-        self._locks = [take_lock(self.path)]
+        self._descriptors = [take_lock(self.path)]
+        self._folders: dict[str, os.stat_result] = {}
         try:
+            self._hold(self.path, self.log_path, self.state_path)
             if rejoins:
                 self.meta = _empty_member(member)
+                self._old_files = self._list_files()
             else:
                 self.meta = self._read_meta(member, standalone)
                 self._find_log()
@@ -208,6 +211,14 @@ class DataDirectory:
         cell = bytes.fromhex(meta.cell) or NO_CELL
         raft_id = STANDALONE_RAFT_ID if meta.standalone else meta.raft_id
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
+
+    def has_other_files(self) -> bool:
+        """A volume was mounted since this was opened, or the old files have changed. Any thread may ask."""
+        for path, held in tuple(self._folders.items()):
+            with suppress(OSError):  # a folder that is only gone makes the log fail
+                if not os.path.samestat(os.stat(path), held):
+                    return True
+        return self.has_old_files and self._list_files() != self._old_files
 
     def begin_empty(self) -> None:
         """The old files are gone: the directory is that of the empty member now. Raises DirectoryError or OSError."""
@@ -255,8 +266,26 @@ class DataDirectory:
 
     def close(self) -> None:
         """Let another process have the directory."""
-        for lock in self._locks:
-            os.close(lock)
+        for descriptor in self._descriptors:
+            os.close(descriptor)
+
+    def _hold(self, *paths: str) -> None:
+        """Only an open folder keeps its inode number on every file system."""
+        for path in paths:
+            with suppress(FileNotFoundError):  # recovery reports a missing log
+                self._descriptors.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+                self._folders[path] = os.fstat(self._descriptors[-1])
+
+    def _list_files(self) -> list[str]:
+        """The incarnation in `meta`, and the files of the log and the checkpoint, as far as they can be read."""
+        found = []
+        with suppress(DirectoryError, OSError):
+            found.append(read_meta(self.path).incarnation)
+        with suppress(OSError):
+            found += paths_in(self.path, ("log", "state"))
+            if root := own_log_root(self.path, self.log_dir):
+                found += paths_in(root, ("log",))
+        return found
 
     def _stamp(self) -> str:
         path = os.path.join(self.path, SEED_STAMP)
@@ -268,9 +297,10 @@ class DataDirectory:
     def _find_log(self) -> None:
         if log_root := separate_log(self.path, self.log_dir, self.meta.initialised, self.files, self._lock):
             self.log_path = os.path.join(log_root, "log")
+            self._hold(self.log_path)
 
     def _lock(self, directory: str) -> None:
-        self._locks.append(take_lock(directory))
+        self._descriptors.append(take_lock(directory))
 
     def _read_meta(self, member: int, standalone: bool) -> Meta:
         try:

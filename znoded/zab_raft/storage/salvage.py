@@ -44,7 +44,8 @@ def salvage(log_path: str) -> Promises | None:
 def _is_cut_off(reader: SegmentReader, note: SyncNote) -> bool:
     """The noted end is gone, and with it the records that may have followed before the next note."""
     if reader.header.salt == note.salt:
-        return reader.size_bytes < note.end and not note.is_final
+        is_wiped_out = not reader.has_header and next(reader.valid_records(), None) is None
+        return (reader.size_bytes < note.end or is_wiped_out) and not note.is_final
     return reader.header.salt in note.earlier_salts
 
 
