@@ -507,9 +507,9 @@ class Upstream:
         if waiting is None:
             return
         self.writable = writable and not self._is_closed
+        self._search.succeeded(link.address)
         if self._is_late:
             self._is_late, self._was_current = False, True
-            self._search.succeeded(link.address)
             log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
             self._front.leader_reached()
             self._wake()
