@@ -69,8 +69,8 @@ def test_a_restart_replaces_all_features():
 
     started(parse({}), assemble)
     for process in processes * 2:
-        process.restart("a test", lambda: steps.append("between"))
-    assert steps[:5] == ["start 1", "stop 1", "disconnect 1", "between", "start 2"]
+        process.restart("a test")
+    assert steps[:4] == ["start 1", "stop 1", "disconnect 1", "start 2"]
     assert steps[-1] == "start 3"
 
 

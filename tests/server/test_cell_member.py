@@ -47,7 +47,7 @@ class FollowingReplica(HandReplica):
     leads = False
     has_leader = True
     reaches_leader = True
-    stall = disk_fault = ""
+    stall = disk_fault = lacks_role = ""
 
     leader = 2
 

@@ -321,7 +321,8 @@ def test_d3_d18_directory_that_lost_its_log_is_refused(quick_path: Path) -> None
     for segment in (cell[2].directory / "log").glob("*.log"):
         segment.unlink()
     cell[2].start()
-    assert "has no segment; remove this member from the cluster" in str(cell[2].errors[0])
+    assert cell[2].replica.directory.has_old_files
+    assert not cell[2].replica.has_entered
 
 
 def test_member_whose_checkpoint_is_gone_is_refused(quick_path: Path) -> None:
