@@ -80,8 +80,14 @@ def test_without_auto_replace_a_wiped_member_waits_unhealthy_and_never_bootstrap
                 cell[2].launch()  # it remembers
             member.launch()
             if member is not cell[0]:
-                wait_until(lambda: "it was lost or replaced" in member.log())  # noqa: B023
+                wait_until((member.data_dir / "standing").exists)
                 assert (member.data_dir / CATCHING_UP_FILE).exists()
+                wait_until(
+                    lambda: (
+                        "it runs without its data"
+                        in Znoded(cell[0].address)("members", "--admin", cell[0].admin_url).out
+                    )
+                )
         wait_until(lambda: "a cluster was known to member 2, member 3" in cell[0].log())
         assert cell[0].probe("/readyz") == 503
         for member in cell:

@@ -72,7 +72,7 @@ def replace(admin: AdminClient, number: int, line: str | None) -> None:
     """Replace a dead member by an empty one: at the same address, or as SERVER_LINE says."""
     is_same = line is None or line.partition("=")[0].strip() == f"server.{number}"
     change = {"replace" if is_same else "remove": [number], "add": [] if line is None else [line]}
-    _change(admin, change, "Start the new member with an empty data directory.")
+    _change(admin, change, "Start the new member, unless it runs and waits to join already.")
 
 
 def _change(admin: AdminClient, change: Mapping[str, object], next_step: str) -> None:

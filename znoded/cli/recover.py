@@ -137,7 +137,7 @@ def _done(record: Renewal) -> Iterator[str]:
     )
     yield (
         "Empty the data directories of all other members before they restart, then add them one at a time with "
-        "reconfig."
+        "`znoded members add`."
     )
 
 

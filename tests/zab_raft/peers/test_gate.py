@@ -95,7 +95,7 @@ def test_a_blank_member_accepts_no_frames(gate: Gate) -> None:
 
 def test_a_second_incarnation_of_an_id_is_refused(gate: Gate) -> None:
     assert gate.why_not_dialler(hello(OTHER)) == ""
-    assert "it was lost or replaced; with cluster.auto_replace" in gate.why_not_dialler(
+    assert "it was lost or replaced. The leader replaces the member" in gate.why_not_dialler(
         hello(replace(OTHER, incarnation=b"x" * 16))
     )
     assert gate.why_not_dialler(hello(OTHER)) == ""

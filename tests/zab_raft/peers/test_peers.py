@@ -349,7 +349,7 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     wiped = member(2, "2 anew", cell=NO_CELL)
     with capturedLogs() as events:
         decided = wiped.enter(table_of(first, wiped))
-        loop.run_until(lambda: len(told(events, "remove the member and add it again with reconfig")) == 2)
+        loop.run_until(lambda: len(told(events, "have lost their data, see `znoded recover`")) == 2)
     assert not decided.called
 
 

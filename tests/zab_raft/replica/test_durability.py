@@ -11,6 +11,8 @@ from twisted.python.failure import Failure
 
 from tests.zab_raft.members import JournalMember
 from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.test_repair import waits_to_rejoin
+from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendResponse, EntryKind, VoteResponse
 from znoded.zab_raft.errors import CheckpointFailed, DirectoryError, LogDamaged
 from znoded.zab_raft.storage.files import Files
@@ -316,13 +318,12 @@ def test_d18_directory_of_a_cell_member_never_starts_standalone(quick_path: Path
 
 
 def test_d3_d18_directory_that_lost_its_log_is_refused(quick_path: Path) -> None:
-    cell = Cell(quick_path).start()
+    cell = Cell(quick_path, level=Level.SAFETY).start()
+    cell.settle()
     cell[2].cut_power()
     for segment in (cell[2].directory / "log").glob("*.log"):
         segment.unlink()
-    cell[2].start()
-    assert cell[2].replica.directory.has_old_files
-    assert not cell[2].replica.has_entered
+    assert waits_to_rejoin(cell[2])
 
 
 def test_member_whose_checkpoint_is_gone_is_refused(quick_path: Path) -> None:

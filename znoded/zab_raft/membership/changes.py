@@ -151,9 +151,8 @@ def _blocks(phase: str, connected: bool, link_fault: str, progress: Progress | N
     if phase == "leaving":
         return "the change completes when a majority of both the old and the new voters have stored it"
     if not connected:
-        return "not connected" + (
-            ": it becomes a voter once it is connected and has caught up" if phase == "joining" else ""
-        )
+        detail = "it becomes a voter once it is connected and has caught up" if phase == "joining" else link_fault
+        return f"not connected: {detail}" if detail else "not connected"
     return link_fault if progress is None else _lacks(progress, committed_index, link_fault)
 
 

@@ -189,9 +189,8 @@ def why_replaced(number: int, raft_id: int) -> str:
     """What a member is told whose raft id belongs to another data directory."""
     return (
         f"the data directory of member {number} (raft id {raft_id}) is not the one that this cluster knows: it was "
-        "lost or replaced; with cluster.auto_replace the leader replaces the member once it answers at its peer "
-        "address and the old process is gone; otherwise remove the member and add it again with reconfig, or run "
-        f"`znoded members replace {number}`"
+        "lost or replaced. The leader replaces the member (without cluster.auto_replace, run `znoded members replace "
+        f"{number}`). If half of the voters have lost their data, see `znoded recover`"
     )
 
 

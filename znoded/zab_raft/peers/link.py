@@ -10,6 +10,7 @@ from twisted.python.failure import Failure
 
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.peers.connection import DelayedCall
+from znoded.zab_raft.peers.gate import NOT_IN_A_CELL_YET
 from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.lanes import LaneDialler, Lanes
 
@@ -76,6 +77,7 @@ class Link:
         self._pause: DelayedCall | None = None
         self._opened_s = 0.0
         self._stopped = False
+        self._found_blank = False
         self._reported_unreachable: set[str] = set()
 
     @property
@@ -89,8 +91,10 @@ class Link:
 
     @property
     def fault(self) -> str:
-        """What is wrong with an open connection; empty if nothing is known to be."""
-        return self._connection.fault if self._connection is not None else ""
+        """What is wrong with the connection, or why there is none; empty if nothing is known to be."""
+        if self._connection is not None:
+            return self._connection.fault
+        return "it runs without its data, and waits to join" if self._found_blank else ""
 
     @property
     def has_severe_loss(self) -> bool:
@@ -147,7 +151,7 @@ class Link:
     def _opened(self, connection: Lanes) -> None:
         self._dialling = None
         connection.on_ended = self._lost
-        self._connection = connection
+        self._connection, self._found_blank = connection, False
         self._opened_s = self._dialler.reactor.seconds()
         self._reported_unreachable.clear()
         self._next_address = ""
@@ -158,6 +162,7 @@ class Link:
         self._dialling = None
         if self._stopped:
             return
+        self._found_blank = failure.getErrorMessage().endswith(NOT_IN_A_CELL_YET)
         if self.dialled not in self._reported_unreachable and not failure.check(Refused):
             self._reported_unreachable.add(self.dialled)
             self._log.info(

@@ -323,10 +323,10 @@ class Peers:
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
 
     def fault(self, raft_id: int) -> str:
-        """What is wrong with the network to a member that is `connected`; empty if nothing is known to be."""
-        if not self.connected(raft_id):
+        """What is wrong with the network to a member; empty if nothing is known to be."""
+        if raft_id not in self._links:
             return ""
-        if raft_id not in self._incoming:
+        if self.connected(raft_id) and raft_id not in self._incoming:
             return "one-way link, it does not connect to this member's peer port"
         return self._links[raft_id].fault
 
