@@ -73,7 +73,12 @@ class BlockedStreams:
         simulation.world.note(f"no frame above {max_bytes} bytes passes {ways}")
         simulation.reached["large frames lost" if max_bytes else "one-way link"] += bool(ways)
         simulation.network.block(ways, max_bytes)
-        simulation.world.at(lasts_s, "unblocks", partial(simulation.network.unblock, ways))
+        simulation.world.at(lasts_s, "unblocks", partial(self._unblock, ways, simulation.is_calm))
+
+    def _unblock(self, ways: list[tuple[int, int]], was_calm: bool) -> None:
+        """A block of the trouble has ended with it. Its timer must not lift a later one."""
+        if was_calm == self._simulation.is_calm:
+            self._simulation.network.unblock(ways)
 
     def _stall_link(self, lasts_s: float) -> None:
         """One connection; or, in place of the longest faults, all that lead to one member."""
