@@ -29,8 +29,10 @@ SIMULATED = [
     Mutant(
         "successor-is-not-asked",
         "peers/gate.py",
-        "other.raft_id <= self.highest_id:\n            return why",
-        "other.raft_id:\n            return why",
+        "other.raft_id <= self.highest_id:\n            is_predecessor",
+        "other.raft_id:\n            is_predecessor",
     ),
+    Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
+    Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
     Mutant("old-files-are-deleted", "replica/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
 ]

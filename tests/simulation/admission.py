@@ -104,6 +104,8 @@ class Admission(Peers):
     def accepted(self, connection: Incoming, hello: Hello) -> None:
         if hello.purpose is Purpose.ENTER:
             super().accepted(connection, hello)
+        elif hello.purpose is Purpose.FRAMES and not self._gate.members:  # even if the caller closes at once
+            self._network.ends[self.identity.number]._add_link(hello.identity.raft_id, hello.identity.number)
 
     def is_in_contact(self, raft_id: int) -> bool:
         end = self._network.ends[self.identity.number]

@@ -10,6 +10,7 @@ import random
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tests.simulation.blocked_streams import EXPIRY_S
 from tests.simulation.connected import IdleHolder, ping_late
 from tests.zab_raft.core.history import require
 
@@ -102,7 +103,9 @@ class Outages:
             simulation.disk_faults.mend()
             simulation.let_pass(RESPITE_S)
             if simulation.leader() is not leader:  # a new leader gives every session a full timeout
-                simulation.let_pass(TIMEOUT_S)
+                simulation._await("leader after the outage", lambda: simulation.leader() is not None)
+                simulation.let_pass(TIMEOUT_S + EXPIRY_S, until=partial(self._has_expired, dead))
+                require(self._has_expired(dead), "L3", "a new leader does not expire a dead client's session")
         self._end(dead, sessions)
 
     def _machines(self, scope: str) -> list[Machine]:

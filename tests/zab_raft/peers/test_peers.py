@@ -200,6 +200,14 @@ def test_who_does_not_belong_is_refused_with_one_line_a_side(
     assert not second.handler.events
 
 
+def test_a_replaced_member_that_knows_nobody_is_told_when_it_is_dialled(loop: Loop, member: Make) -> None:
+    first, second = member(1), member(2)
+    first.peers.set_members({1: (1, first.address), 3: (2, second.address)}, 3)
+    loop.run_until(lambda: ("added again",) in second.handler.events)
+    assert not first.peers.connected(3)
+    assert not first.handler.frames
+
+
 def test_neither_side_warns_of_a_member_that_is_not_in_the_cell_yet(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2, cell=NO_CELL)
     with capturedLogs() as events:

@@ -116,12 +116,13 @@ class Gate:
         """Why the acceptor gets no proof; empty if it does.
 
         One with a raft id that is new here does, although it is not the one that was dialled: it may tell that
-        this member was replaced too.
+        this member was replaced too. So does its predecessor, which may know nobody to dial until it is called.
         """
         if why := self.why_not_number(other, number):
             return why
         if not other.blank and other.cell == self.identity.cell and raft_id != other.raft_id <= self.highest_id:
-            return why_not_expected(other, raft_id)
+            is_predecessor = other.raft_id < raft_id and other.raft_id not in self.members
+            return "" if is_predecessor else why_not_expected(other, raft_id)
         return self._why_not_member(other)
 
     def why_not_number(self, other: Identity, number: int) -> str:

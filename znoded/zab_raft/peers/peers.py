@@ -405,7 +405,8 @@ class Peers:
             return
         del self._incoming[raft_id]
         self._close_control(raft_id)
-        if raft_id not in self._gate.members:
+        # A member without a configuration keeps dialling its callers: only they can tell that it was replaced.
+        if self._gate.members and raft_id not in self._gate.members:
             self._drop_link(raft_id)
         if by_other:
             self._report_closed(raft_id)
