@@ -11,7 +11,7 @@ from tests.tree.test_checkpoint_tables import Checkpoint
 from tests.tree.world import CHILDREN, DELETED, EPHEMERAL, SECRET, Client, World
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.tree.proposals import attach_session, close_unconnected, new_session
+from znoded.tree.proposals import attach_session, close_unconnected, commit_probe, new_session
 from znoded.tree.sessions import as_long, attach_member, next_attach, password_if_not_over, session_password
 
 MOVED = ErrorCode.SESSION_MOVED
@@ -74,6 +74,15 @@ def test_an_expired_session_ends_like_a_closed_one(house: World, client: Client)
     assert house.expire(client) == 0
     assert b"/e" not in house.tree.nodes
     assert house.tree.sessions == {}
+
+
+def test_a_commit_probe_ends_no_session(house: World, client: Client) -> None:
+    client.create(b"/e", flags=EPHEMERAL)
+    house.events()
+    house.apply(commit_probe(house.now_ms))
+    assert client.id in house.tree.sessions
+    assert b"/e" in house.tree.nodes
+    assert not house.events()
 
 
 def test_an_expiry_is_refused_when_the_term_has_moved(house: World, client: Client) -> None:
