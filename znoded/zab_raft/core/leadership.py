@@ -445,11 +445,12 @@ class Leadership:
                 self._raft.send(Heartbeat(self._raft.id, member, self._raft.term, commit, self._reads.position))
 
     def _quorum_is_active(self) -> bool:
-        active = {member: progress.recently_active for member, progress in self.progress.items()}
-        active[self._raft.id] = True
+        """A leader that cannot deliver a snapshot which its quorum needs gives another member the chance."""
+        active = {}
         for member, progress in self.progress.items():
-            progress.is_silent = not active[member]
-            progress.recently_active = False
+            progress.is_silent = not progress.recently_active and member != self._raft.id
+            active[member] = not (progress.is_silent or progress.has_lost_snapshot)
+            progress.recently_active = progress.has_lost_snapshot = False
         return self._is_quorum(active)
 
     def _is_quorum(self, active: Mapping[int, bool]) -> bool:

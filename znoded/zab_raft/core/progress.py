@@ -36,6 +36,8 @@ class Progress:
         self._probed_index = 0
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
+        #: A snapshot did not arrive since the last quorum check. Its heartbeat replies do not count in the next one.
+        self.has_lost_snapshot = False
         #: It needed a snapshot or entries from the disk, and has not reached those in memory since.
         self.is_catching_up = False
         #: It was sent a snapshot, and has acknowledged nothing since: loading one takes as long as it takes.
@@ -109,6 +111,7 @@ class Progress:
         """The snapshot under way did not arrive, as far as is known."""
         self.pending_snapshot = 0
         self._is_installing = False
+        self.has_lost_snapshot = True
         self.become_probe()
 
     def sent(self, last_index: int, size_bytes: int, commit: int) -> None:
@@ -131,7 +134,7 @@ class Progress:
         if index <= self.match_index:
             return False
         self.match_index = index
-        self.is_stalled = self._owes_entries = self._is_installing = False
+        self.is_stalled = self._owes_entries = self._is_installing = self.has_lost_snapshot = False
         self.idle_ticks = 0
         self.next_index = max(self.next_index, index + 1)
         self.paused = False
