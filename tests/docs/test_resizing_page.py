@@ -172,7 +172,7 @@ def test_removed_members_rejoin_with_their_old_directories(cluster):
     cluster.becomes(FIVE)
     for number in (4, 5):
         assert cluster[number].has("/between")
-        assert (cluster[number].data_dir / "unused-seed-1" / "meta").exists()
+        assert (cluster[number].data_dir / "replaced" / "first" / "meta").exists()
     cluster[4].stop()
     cluster[4].start()
     assert cluster[4].has("/before")

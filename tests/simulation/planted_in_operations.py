@@ -10,8 +10,9 @@ from znoded.tree.jumps import Jumps
 from znoded.zab_raft.errors import CellAbandoned
 from znoded.zab_raft.membership.standing import Standing
 from znoded.zab_raft.peers import bootstrap, join
+from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.replica import repair, replica, startup
+from znoded.zab_raft.replica import repair, replica
 from znoded.zab_raft.replica.bindings import Binder
 from znoded.zab_raft.replica.state import CellState
 
@@ -56,7 +57,10 @@ def _a_late_seed_is_set_aside() -> list[Plant]:
 
 
 def _a_removed_member_founds_a_cluster() -> list[Plant]:
-    return [(startup, "has_been_member", _gives(False))]
+    def change(answer: Any) -> Any:
+        return property(lambda table: answer.fget(table._replace(was_member=False)))
+
+    return [(Table, "answer", change)]
 
 
 def _zxids_continue_after_a_restore() -> list[Plant]:

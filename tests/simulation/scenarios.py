@@ -223,7 +223,7 @@ def _rejoin(run: Scenario) -> None:
 
 
 def _rejoining_member_is_left_alone(run: Scenario) -> None:
-    """The others lose their disks just then: its old state must not become the cluster's."""
+    """The others lose their disks just then: neither its old state nor an empty one must become the cluster's."""
     _rejoin(run)
     for number in (1, 2):
         run.operator.empty(run.machines[number], run.operator.files[3])
