@@ -127,7 +127,7 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
         for member in (first, second):
             member.launch()
         for member in (first, second):
-            wait_for_text(member.log_path, "made member 3 a new cluster. Add this member to that")
+            wait_for_text(member.log_path, "made member 3 a new cluster. Add this member to the new cluster")
             assert member.end(signal.SIGCONT) == 1  # a signal that does nothing: it ends by itself
         wait_for_text(third.log_path, "refused: the peer reports: member 3 belongs to cluster")
 

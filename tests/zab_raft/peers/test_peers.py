@@ -507,7 +507,7 @@ def test_a_member_of_a_cell_that_was_given_up_is_told_and_the_one_that_went_on_i
     went_on = Member(loop, tmp_path / "anew", 3, cell=b"another cell, it", incarnation=incarnation, port=third.port)
     went_on.peers.set_members({3: (3, went_on.address)}, 3)
     loop.run_until(lambda: first.handler.events[-1][0] == "abandoned")
-    assert "made member 3 a new cluster. Add this member to that" in first.handler.events[-1][1]
+    assert "made member 3 a new cluster. Add this member to the new cluster" in first.handler.events[-1][1]
     loop.settle()
     assert went_on.handler.events == []
     went_on.stop()

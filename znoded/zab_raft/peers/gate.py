@@ -175,8 +175,8 @@ class Gate:
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
-                f"{cells}, {GIVEN_UP} made member {other.number} a new cluster. Add this member to that with "
-                "`znoded members add`, and start it again"
+                f"{cells}, {GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
+                "cluster with `znoded members add`, and start it again"
             )
         return cells
 

@@ -43,7 +43,7 @@ def set_aside(directory: DataDirectory) -> None:
             os.close(lock)
     directory.begin_empty()
     _log.warn(
-        "rejoining the cluster under a new raft id; the old files were moved to {places}, and may be deleted",
+        "rejoining the cluster under a new raft id; the old files were moved to {places}",
         event="rejoined",
         places=" and ".join(places),
     )
