@@ -58,8 +58,8 @@ class Disasters:
             return not self._are_held
         others = [each for each in self._simulation.machines.values() if each.runs and each.cluster is cluster]
         configurations = cluster.configurations_since(machine.last_voter.disk.snapshot.index)
-        is_minority = bool(configurations) and all(len(each.voters) >= 3 for each in configurations)
-        return is_minority and all(each.knows_it_is_given_up for each in others)
+        is_no_quorum = bool(configurations) and all(each.deciders - {machine.last_voter.id} for each in configurations)
+        return is_no_quorum and all(each.knows_it_is_given_up for each in others)
 
     # ---- backups
 
