@@ -330,6 +330,7 @@ MUTANTS = [
         "if request.pre_vote and self.vote != NOBODY and self._durable_term != self.term:",
         "if False:",
     ),
+    Mutant("leader-whose-snapshots-fail-stays", "leadership.py", " or progress.has_lost_snapshot", ""),
     Mutant("elections-do-not-back-off", "pace.py", "LATENCIES * min(before, ticks, self._max_ticks)", "0"),
     Mutant("back-off-never-ends", "pace.py", "self._latency_ticks // 2", "self._latency_ticks"),
     Mutant("new-leader-gives-no-time", "leadership.py", "= -raft.pace.slack_ticks", "= 0"),

@@ -113,6 +113,27 @@ def test_l8_b31_progress_gives_a_snapshot_its_time_and_the_leader_its_quorum() -
     assert cell[1].progress[3].mode is Mode.SNAPSHOT
 
 
+@pytest.mark.parametrize(("silent", "leads"), [({2}, False), (set(), True)], ids=["needed", "not needed"])
+def test_l8_a_leader_whose_snapshots_fail_steps_down_if_its_quorum_needs_the_receiver(silent, leads):
+    cell = lagging()
+    for _ in range(3 * Options().election_ticks):
+        cell.take()
+        cell.do(1, lambda node: node.snapshot_finished(3, False))
+        cell.tick(1)
+        cell.settle(lambda message: not isinstance(message, InstallSnapshot) and message.to not in silent)
+    assert (cell[1].role is Role.LEADER and cell[1].term == 1) is leads
+
+
+def test_l8_a_leader_stays_when_a_needed_snapshot_arrives_at_the_second_attempt():
+    cell = lagging()
+    cell.take()
+    cell.do(1, lambda node: node.snapshot_finished(3, False))
+    for _ in range(3 * Options().election_ticks):
+        cell.tick(1)
+        cell.settle(lambda message: message.to != 2)
+    assert (cell[1].role, cell[1].term, cell[3].applied_index) == (Role.LEADER, 1, 5)
+
+
 def test_l8_b18_whatever_connects_the_logs_ends_the_snapshot() -> None:
     """The member got a newer snapshot than the one that is waited for, or an older one that is enough."""
     for index in (4, 5):
