@@ -279,11 +279,11 @@ class Disasters:
         if cluster is None:
             return any(each.is_broken for each in machines)
         members = [each for each in machines if each.cluster is cluster]
-        whole = {each.last_voter.id for each in members if not each.is_broken and not each.is_under_repair}
+        whole = {each.last_voter.id for each in members if each.is_whole}
         if len(whole) < len(members) and not any(cluster.voters[each].applied_index for each in whole):
             return True  # the member that bootstrapped it was damaged before any other had the data
         is_blocked = self._repair_keeps_voter_out(members)
-        if not cluster.has_lost_disk and not is_blocked and not any(each.is_broken for each in members):
+        if not (cluster.has_lost_disk or is_blocked or any(each.is_broken or each.has_lost_log for each in members)):
             return False
         (latest,) = cluster.configurations_since(1 << 62)
         behind = min((cluster.voters[each].applied_index for each in whole & latest.deciders), default=1 << 62)

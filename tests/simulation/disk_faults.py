@@ -172,6 +172,7 @@ class DiskFaults:
         self._simulation.reached["damaged last record"] += 1
         if size_bytes := chance.choice((0, 0, 512, 4096)):
             zero_bytes(path, records[-1].offset // size_bytes * size_bytes, size_bytes)
+            machine.has_lost_log = records[-1].offset < size_bytes
         else:
             flip_byte(path, chance.randrange(records[-1].offset, records[-1].end))
 

@@ -108,6 +108,8 @@ class Machine:
         self.has_rehearsed = False
         #: Its directory is damaged, and no other voter has a copy.
         self.is_broken = False
+        #: Its newest log segment was zeroed from the header to the last record, so its term and vote are gone.
+        self.has_lost_log = False
         self.knows_it_is_given_up = False
         #: When something last happened to it, or to its connections to others.
         self.trouble_s = 0.0
@@ -162,7 +164,11 @@ class Machine:
     def has_its_data(self) -> bool:
         """Its directory is that of a raft id of the newest cluster, with all that it has stored."""
         is_current = self.cluster is not None and not self.is_former_member
-        return is_current and not self.is_broken and not self.is_under_repair
+        return is_current and self.is_whole
+
+    @property
+    def is_whole(self) -> bool:
+        return not (self.is_broken or self.has_lost_log or self.is_under_repair)
 
     @property
     def is_applying_files(self) -> bool:
@@ -351,7 +357,7 @@ class Machine:
             assert self.simulation.clusters.current is not None
             self.simulation.clusters.current.has_lost_disk = True
         self.cluster = None
-        self.has_rehearsed = self.is_broken = self.knows_it_is_given_up = False
+        self.has_rehearsed = self.is_broken = self.has_lost_log = self.knows_it_is_given_up = False
         if self.simulation.disk_faults.victim is self:
             self.simulation.disk_faults.victim = None
 
@@ -423,7 +429,7 @@ class Machine:
         self.history = cluster.history
         self.voter = self.last_voter = voter = cluster.voters[node.id]
         self.simulation.reached["back after a lost disk"] += self.has_lost_disk
-        self.has_lost_disk = self.has_rehearsed = self.knows_it_is_given_up = False
+        self.has_lost_disk = self.has_lost_log = self.has_rehearsed = self.knows_it_is_given_up = False
         self.simulation.reached["standalone"] += self.replica.standalone
         self.simulation.reached["given-up member is back"] += cluster.is_given_up
         if node.raft.floor != NO_FLOOR and (configurations := cluster.configurations_since(voter.applied_index)):
