@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -25,8 +26,9 @@ from queue import SimpleQueue
 from tests.mutants.mutant import Mutant
 from tests.mutants.targets import CORE, ROOMS, ROOT, Room
 
-LIMIT_S = 300
-PYTEST = ["pytest", "-x", "-q", "-p", "no:cacheprovider"]
+#: A mutant may make a test loop, which then fails by its own timeout. A run that is merely slow kills nothing.
+PYTEST = ["pytest", "-x", "-q", "-p", "no:cacheprovider", "--timeout=180"]
+RUN_TIMEOUT_S = 3600
 
 
 def main() -> None:
@@ -99,18 +101,16 @@ def failure(copy: Path, module: list[str]) -> str:
     """What fails first when the module is run on this copy of the code; empty if nothing does."""
     environment = {**os.environ, "PYTHONPATH": str(copy), "PYTHONDONTWRITEBYTECODE": ""}
     command = [sys.executable, "-m", *module]
-    try:
-        ran = subprocess.run(
-            command, cwd=copy, env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False
-        )
-    except subprocess.TimeoutExpired:
-        return f"the limit of {LIMIT_S} s"
+    ran = subprocess.run(
+        command, cwd=copy, env=environment, capture_output=True, text=True, timeout=RUN_TIMEOUT_S, check=False
+    )
     if ran.returncode not in (0, 1):
         raise RuntimeError(f"{module[0]} says {ran.stdout[-2000:]}")
     if not ran.returncode:
         return ""
     failed = [line for line in ran.stdout.splitlines() if line.startswith(("FAILED", "ERROR", "Violation"))]
-    return failed[0].split(" - ")[0].removeprefix("FAILED ") if failed else module[0]
+    killer = failed[0].split(" - ")[0].removeprefix("FAILED ") if failed else module[0]
+    return f"the timeout of {killer}" if re.search(r"Failed: Timeout|\+ Timeout \+", ran.stdout) else killer
 
 
 if __name__ == "__main__":

@@ -19,7 +19,9 @@ class Room(NamedTuple):
     tests: list[str]
 
 
-CORE = Room("znoded/zab_raft/core", core.MUTANTS, ["tests/zab_raft/core"])
+_CORE_TESTS = sorted(str(each.relative_to(ROOT)) for each in ROOT.glob("tests/zab_raft/core/test_*.py"))
+#: The simulator runs last, as it takes longer than all the other tests together.
+CORE = Room("znoded/zab_raft/core", core.MUTANTS, sorted(_CORE_TESTS, key=lambda path: "simulation" in path))
 LOG = Room(
     "znoded/zab_raft/storage",
     log.MUTANTS,
