@@ -172,7 +172,10 @@ class Machine:
 
     @property
     def is_applying_files(self) -> bool:
-        return self._files._is_changing or self._files._reactor.seconds() < self._files._retry_s
+        """An edit that leaves no voter, as one from before a recovery may, is refused for good."""
+        files = self._files
+        is_refused = files._last_warning.endswith("no participant would be left")
+        return files._is_changing or (files._reactor.seconds() < files._retry_s and not is_refused)
 
     @property
     def leads(self) -> bool:
