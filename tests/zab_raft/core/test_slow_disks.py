@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import random
+
+import pytest
+
 from tests.zab_raft.core.cell import Cell
+from znoded.zab_raft.core.messages import HardState
 from znoded.zab_raft.core.node import Role
 from znoded.zab_raft.core.options import Options
-from znoded.zab_raft.core.pace import LATENCIES, MAX_LATENCY_ELECTIONS, Pace
+from znoded.zab_raft.core.pace import FIRST_LATENCY_ELECTIONS, LATENCIES, MAX_LATENCY_ELECTIONS, Pace
 
 ELECTION_TICKS = Options().election_ticks
 WRITE_TICKS = 4 * ELECTION_TICKS
@@ -83,10 +88,35 @@ def ticks_until_the_next_try(cell, write_ticks):
     return ticks
 
 
-def test_elections_back_off_from_the_second_slow_vote_until_the_first_fast_one():
+def test_elections_back_off_in_full_from_the_second_slow_vote_until_the_first_fast_one():
     cell = Cell()
     waits = [ticks_until_the_next_try(cell, each) - ELECTION_TICKS for each in (0, WRITE_TICKS, WRITE_TICKS, 0)]
-    assert waits == [0, 0, LATENCIES * WRITE_TICKS, 0]
+    assert waits == [0, LATENCIES * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS, LATENCIES * WRITE_TICKS, 0]
+
+
+def test_a_voter_whose_candidate_is_lost_grants_pre_votes_again_after_its_back_off():
+    cell = Cell()
+    stand(cell, 1, 2)
+    cell.tick(2, 100 * ELECTION_TICKS)
+    cell.members[2].syncs = True
+    sync(cell, 2)
+    cell.take()
+    cell.add(3, cell[2].configuration, hard_state=HardState(term=1))
+    for ticks, role in (LATENCIES * FIRST_LATENCY_ELECTIONS * ELECTION_TICKS - 1, Role.PRE_CANDIDATE), (1, Role.LEADER):
+        cell.tick(2, ticks)
+        cell.do(3, lambda node: node.campaign())
+        cell.settle(among(2, 3))
+        assert cell[3].role is role
+
+
+def test_a_vote_in_a_term_that_was_stored_before_is_waited_for_too():
+    cell = Cell()
+    cell.add(2, cell[1].configuration, hard_state=HardState(term=1))
+    stand(cell, 1, 3)
+    cell.members[2].syncs = False
+    cell.deliver(lambda message: message.to == 2 and not message.pre_vote)
+    cell.tick(2, WRITE_TICKS)
+    assert (cell[2].role, cell[2].raft.vote) == (Role.FOLLOWER, 1)
 
 
 def test_a_leader_that_was_elected_slowly_waits_longer_for_its_first_answers():
@@ -114,3 +144,38 @@ def test_the_pace_is_bounded_and_falls_with_fast_commits():
     for index in range(2, 12):
         pace.tick(index, index + 1)
     assert not pace.slack_ticks
+
+
+def failover(seed, voters, running, write_ticks):
+    """The leader is lost, and each write takes from a fifth of `write_ticks` to twice as long.
+
+    Returns the time, in writes, until a leader has committed and all follow it, and how many were elected on the way.
+    """
+    chance = random.Random(seed)
+    cell = Cell(range(1, voters + 1))
+    cell.elect(voters)
+    cell.members[voters].restart()
+    members = [cell.members[each] for each in range(1, running + 1)]
+    writing, leading_terms = {}, set()
+    for now in range(100 * write_ticks):
+        for member in chance.sample(members, running):
+            member.syncs, member.random_number = False, chance.randrange(ELECTION_TICKS)
+            if member in writing and writing[member][0] <= now:
+                member.sync(writing.pop(member)[1])
+            cell.tick(member.id)
+            if member.writes and member not in writing:
+                writing[member] = now + write_ticks * chance.uniform(0.2, 2.0), len(member.writes)
+            cell.settle(lambda message: message.to <= running)
+            cell.take()
+        if leader := cell.leader:
+            leading_terms.add(leader.node.term)
+            if leader.node.committed_index > 1 and all(each.node.leader == leader.id for each in members):
+                break
+    return now / write_ticks, len(leading_terms)
+
+
+@pytest.mark.parametrize(("voters", "running"), [(3, 2), (3, 3), (4, 4), (5, 4)])
+def test_rival_candidates_seldom_depose_the_leader_that_slow_disks_elect(voters, running):
+    writes, leaders = zip(*(failover(seed, voters, running, write_ticks=25) for seed in range(30)), strict=True)
+    assert max(writes) < 20
+    assert sum(each > 1 for each in leaders) <= 2

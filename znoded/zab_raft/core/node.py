@@ -369,7 +369,7 @@ class Node:
             self._applying.free_to(ready.snapshot.index)
         if ready.entries:
             self.raft.log.stored.append(ready.entries)
-        self.raft.stored(ready.hard_state.term, *ready.log_end)
+        self.raft.stored(ready.hard_state.term, ready.hard_state.vote, *ready.log_end)
 
     @_unless_failed
     def applied(self, index: int) -> None:

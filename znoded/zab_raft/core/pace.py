@@ -6,6 +6,8 @@ from __future__ import annotations
 LATENCIES = 3
 #: A longer latency, in election timeouts, counts as this one.
 MAX_LATENCY_ELECTIONS = 30
+#: The same for an election's back-off, when the disks were fast before the vote.
+FIRST_LATENCY_ELECTIONS = 3
 
 
 class Pace:
@@ -18,9 +20,9 @@ class Pace:
         #: For how long the entry that is being timed has waited for its commit.
         self.waiting_ticks = 0
         self._max_ticks = MAX_LATENCY_ELECTIONS * election_ticks
+        self._first_ticks = FIRST_LATENCY_ELECTIONS * election_ticks
         self._latency_ticks = 0
         self._timed_index = self._committed = 0
-        self._vote_ticks = 0
 
     @property
     def slack_ticks(self) -> int:
@@ -44,11 +46,11 @@ class Pace:
     def vote_stored(self, ticks: int) -> int:
         """This member's vote took so long to store. Returns the election's back-off: the others' may take as long.
 
-        One slow write may have been a pause that is over, so it takes two.
+        One slow write may have been a pause that is over, so it counts in full only after a slow commit or vote.
         """
+        limit_ticks = max(self._latency_ticks, self._first_ticks)
         self._add(ticks)
-        before, self._vote_ticks = self._vote_ticks, ticks
-        return LATENCIES * min(before, ticks, self._max_ticks)
+        return LATENCIES * min(ticks, limit_ticks)
 
     def _add(self, ticks: int) -> None:
         self._latency_ticks = min(max(ticks, self._latency_ticks // 2), self._max_ticks)

@@ -76,7 +76,7 @@ class Raft:
         self.configuration = stored.snapshot.configuration
         self.term = hard_state.term
         self.vote = hard_state.vote
-        self._durable_term = hard_state.term
+        self._durable_vote = hard_state.term, hard_state.vote
         self.leader = NOBODY
         self.leadership: Leadership | None = None
         self.tally: Tally | None = None
@@ -92,7 +92,7 @@ class Raft:
         self._acknowledged_index = 0  # to the present leader
         self._election_elapsed = 0
         self._request_elapsed = 0
-        self._storing_term_ticks = 0
+        self._storing_vote_ticks = 0
         self._draw_timeout()
         self.configuration.check()
         self.log.check_changes()
@@ -141,7 +141,7 @@ class Raft:
 
     def tick(self) -> None:
         """A tick of time passed."""
-        self._storing_term_ticks += self._durable_term != self.term
+        self._storing_vote_ticks += self._is_storing_vote
         if self.leader != NOBODY:
             self.pace.tick(self.log.committed, self.log.last_index)
         if self.leadership:
@@ -176,17 +176,17 @@ class Raft:
             self._forwarded.add(context)
             self._request_reads()
 
-    def stored(self, term: int, last_index: int, last_term: int) -> None:
-        """A write became durable that was the newest when `term` was, and the log ended so.
+    def stored(self, term: int, vote: int, last_index: int, last_term: int) -> None:
+        """A write became durable that was the newest when `term` and `vote` were, and the log ended so.
 
         In a newer term the log may have been replaced, twice, by one that looks the same: then the write says nothing.
         """
-        is_new_term, self._durable_term = term != self._durable_term, term
+        was_storing, self._durable_vote = self._is_storing_vote, (term, vote)
         if term != self.term:
             return
         self.log.stable_to(last_index, last_term)
-        if is_new_term:
-            self._term_stored()
+        if was_storing and not self._is_storing_vote:
+            self._vote_stored()
         if self.leadership:
             self.leadership.stored()
         elif self.tally and not self.tally.pre_vote:
@@ -271,13 +271,23 @@ class Raft:
             return False
         if self.is_below_floor:
             return False
-        if self._durable_term != self.term:
+        if self._is_storing_vote:
             return False
         return not any(self.log.changes(self.log.applied + 1, self.log.committed + 1))
 
-    def _term_stored(self) -> None:
+    @property
+    def _is_storing_vote(self) -> bool:
+        """The term or the vote is not durable yet."""
+        return self._durable_vote != (self.term, self.vote)
+
+    @property
+    def _awaits_result(self) -> bool:
+        """It has voted, and its vote or those of the others may still be on their way to a slow disk."""
+        return self.vote != NOBODY and (self._is_storing_vote or self._election_elapsed < 0)
+
+    def _vote_stored(self) -> None:
         """A vote, or the request for the others' votes, leaves only now: the election's time starts here."""
-        whole_ticks, self._storing_term_ticks = max(0, self._storing_term_ticks - 1), 0
+        whole_ticks, self._storing_vote_ticks = max(0, self._storing_vote_ticks - 1), 0
         if self.leader == NOBODY and self.vote != NOBODY:
             self._election_elapsed = -self.pace.vote_stored(whole_ticks)
 
@@ -311,8 +321,8 @@ class Raft:
     def _on_vote_request(self, request: VoteRequest) -> None:
         # Learners answer too: one that was promoted may not know it yet, and the quorum may need it.
         self._learn_commit(request.commit_index, request.commit_term)
-        if request.pre_vote and self.vote != NOBODY and self._durable_term != self.term:
-            return  # the answer would leave together with a vote, and depose the leader that this elects
+        if request.pre_vote and self._awaits_result:
+            return  # a later term would depose the leader that these votes elect
         free = self.vote == request.sender or (self.vote == NOBODY and self.leader == NOBODY)
         ahead = request.pre_vote and request.term > self.term
         granted = (free or ahead) and self.log.is_up_to_date(request.last_index, request.last_term)
