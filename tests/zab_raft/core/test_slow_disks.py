@@ -134,6 +134,20 @@ def test_a_leader_that_was_elected_slowly_waits_longer_for_its_first_answers():
     assert cell[1].role is Role.FOLLOWER
 
 
+def test_a_leader_that_was_elected_slowly_checks_its_quorum_as_usual_once_it_has_committed():
+    cell = Cell((1, 2))
+    cell.members[1].syncs = False
+    cell.do(1, lambda node: node.campaign())
+    cell.settle()
+    cell.tick(1, WRITE_TICKS + 1)
+    cell.members[1].syncs = True
+    sync(cell, 1)
+    cell.settle()
+    assert cell[1].role is Role.LEADER
+    cell.tick(1, 2 * ELECTION_TICKS)
+    assert cell[1].role is Role.FOLLOWER
+
+
 def test_the_pace_is_bounded_and_falls_with_fast_commits():
     pace = Pace(ELECTION_TICKS)
     for _ in range(100 * ELECTION_TICKS):

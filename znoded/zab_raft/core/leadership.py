@@ -171,6 +171,8 @@ class Leadership:
     # Time
 
     def tick(self) -> None:
+        if self._check_elapsed < 0 and self._committed_in_term:
+            self._check_elapsed = 0  # the first answers have come
         self._check_elapsed += 1
         if self._check_elapsed >= self._options.election_ticks:
             self._check_elapsed = 0
