@@ -22,7 +22,7 @@ from znoded.zab_raft.peers import join as entering
 from znoded.zab_raft.peers.acceptor import STRANGERS_PER_HOST
 from znoded.zab_raft.peers.bootstrap import Found, Join, SeedMark, Welcome
 from znoded.zab_raft.peers.dialler import connector
-from znoded.zab_raft.peers.identity import NO_CELL, Identity
+from znoded.zab_raft.peers.identity import NO_CELL, Identity, successor_id
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 
 Make = Callable[..., Member]
@@ -511,6 +511,17 @@ def test_a_member_of_a_cell_that_was_given_up_is_told_and_the_one_that_went_on_i
     loop.settle()
     assert went_on.handler.events == []
     went_on.stop()
+
+
+@pytest.mark.parametrize("is_recovered", [True, False], ids=["recovered cluster", "unrelated cluster"])
+def test_a_given_up_member_that_knows_nobody_is_told_when_it_is_dialled(loop, member, is_recovered):
+    caller, old = member(1, cell=successor_id(CELL) if is_recovered else b"another cell, it"), member(2)
+    with capturedLogs() as events:
+        caller.peers.set_members({1: (1, caller.address), 2: (2, old.address)}, 2)
+        loop.run_until(lambda: len(lines(events)) == 2)
+    assert ("abandoned" in {event[0] for event in old.handler.events}) is is_recovered
+    assert not caller.peers.connected(2)
+    assert "abandoned" not in {event[0] for event in caller.handler.events}
 
 
 def test_a_stranger_of_another_cell_ends_nobody(loop: Loop, member: Make, tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
-from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
@@ -136,8 +136,8 @@ class Dialled(PeerConnection):
             self.say(self._handshake.proof)
         else:
             self._handshake.judged(payload)
-            if self.other.blank and self._purpose is not Purpose.ENTER:  # it has entered a cell since its reply
-                raise Mistrusted(f"member {self._number} {NOT_IN_A_CELL_YET}")
+            if self._purpose is not Purpose.ENTER and self.other.cell != self._dialler.gate.identity.cell:
+                raise Mistrusted(f"member {self._number} {NOT_IN_A_CELL_YET}")  # it has entered only since its reply
             if self._purpose is not Purpose.ENTER and self.other.raft_id != self._raft_id:
                 raise Mistrusted(why_not_expected(self.other, self._raft_id))
             self.opened.callback(self)
@@ -160,8 +160,10 @@ class Dialled(PeerConnection):
         identity = self.other = self._handshake.replied(payload)
         why = gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
-        # A blank member gets the proof before it refuses: so it learns that a cluster counts on it.
-        if self._purpose is not Purpose.ENTER and not identity.blank:
+        # These get the proof before they refuse, as they may know nobody to dial: a blank member learns that a cluster
+        # counts on it, and one from before a recovery that it was given up.
+        refuses = identity.blank or is_successor(gate.identity.cell, of=identity.cell)
+        if self._purpose is not Purpose.ENTER and not refuses:
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)
             why = why or gate.why_not_versions(self._number, self.versions)
         if why:
