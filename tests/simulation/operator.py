@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from tests.simulation.clusters import Cluster
 from tests.simulation.config import server_line
 from tests.simulation.disasters import Disasters
 from tests.simulation.machine import Machine
@@ -304,7 +305,12 @@ class Operator:
                 for each in self._simulation.leader().replica.members()
             )
         is_foreign = cluster is not current and not is_successor(bytes.fromhex(current.id), bytes.fromhex(cluster.id))
-        return is_foreign or machine.is_broken
+        return is_foreign or machine.is_broken or (cluster is not current and self._had_removed_survivor(cluster))
+
+    def _had_removed_survivor(self, given_up: Cluster) -> bool:
+        """A removed member cannot give up the cluster that it has left: that may be alive, and has newer data."""
+        survivors = self._simulation.clusters.current.configurations_since(0)[0].voters
+        return any(latest.has_left(each) for latest in given_up.configurations_since(1 << 62) for each in survivors)
 
     @property
     def is_done(self) -> bool:
