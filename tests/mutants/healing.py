@@ -21,6 +21,10 @@ MUTANTS = [
     Mutant("deposed-leader-raises-the-alarm", "core/raft.py", " and index <= leader_commit:", ":"),
     Mutant("conflict-raises-no-alarm", "replica/startup.py", "if conflict := re.", "if conflict := 0 and re."),
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
+    Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
+    Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
+    Mutant("given-up-member-is-not-called", "peers/dialler.py", " or is_successor(", " or 0 and is_successor("),
+    Mutant("voters-id-is-free", "replica/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
 ]
 #: The simulator has to notice these.
 SIMULATED = [
@@ -32,7 +36,5 @@ SIMULATED = [
         "other.raft_id <= self.highest_id:\n            is_predecessor",
         "other.raft_id:\n            is_predecessor",
     ),
-    Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
-    Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
     Mutant("old-files-are-deleted", "replica/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
 ]

@@ -27,22 +27,12 @@ MUTANTS = [
         "admit(connection, live):",
         "admit(connection, live) and False:",
     ),
-    Mutant("late-ping-gains-time", "server/sessions.py", "if not (is_late and", "if not (False and"),
     Mutant("late-attach-gains-time", "server/sessions.py", "if live.former is None:", "if True:"),
     Mutant("old-confirmation-gains-time", "server/pipeline.py", " or held_s * 2000 > live.timeout_ms", ""),
     Mutant("follower-takes-reports", "member/heard_sessions.py", "if not self._sessions.leads():", "if False:"),
     Mutant("unconfirmed-member-takes-clients", "server/leader_monitor.py", " and is_answered:", ":"),
-    Mutant(
-        "refused-resume-is-not-heard",
-        "server/handshake.py",
-        "self._count_as_heard(request)\n            connection.abort()",
-        "connection.abort()",
-    ),
-    Mutant("outages-count-as-silence", OUTAGES, "self._spans.append((start_ms, end_ms))", "pass"),
     Mutant("later-outages-count-as-silence", OUTAGES, "if start_ms < timed_out_ms:", "if False:"),
     Mutant("slow-disk-stops-every-clock", OUTAGES, "end_ms - start_ms - counted_ms", "end_ms - start_ms"),
-    Mutant("expiry-needs-no-commit", EXPIRY, "self._due_ms = due_ms", "self._expire(due_ms)"),
-    Mutant("full-disk-is-no-outage", EXPIRY, "if backend.writable and (", "if ("),
     Mutant("unconfirmed-reads-are-no-outage", EXPIRY, " - self._leases.unconfirmed_ms", ""),
     Mutant("forwarded-writes-show-no-outage", EXPIRY, " or self._has_unapplied()", ""),
     Mutant("keep-alive-ignores-a-pending-expiry", "api/backend.py", "lambda: not live.closing", "lambda: True"),
@@ -51,4 +41,17 @@ MUTANTS = [
     Mutant("stream-misses-lost-reports", "proxy/feed/feed.py", "if downstream.is_subscribed or ", "if "),
     Mutant("report-link-misses-lost-reports", "proxy/feed/feed.py", " or downstream.only_reports", ""),
     Mutant("commands-without-a-session-share-a-key", "proxy/proposals.py", "if key == _NO_SESSION", "if False"),
+]
+#: The simulator has to notice these.
+SIMULATED = [
+    Mutant("outages-count-as-silence", OUTAGES, "self._spans.append((start_ms, end_ms))", "pass"),
+    Mutant("expiry-needs-no-commit", EXPIRY, "self._due_ms = due_ms", "self._expire(due_ms)"),
+    Mutant(
+        "refused-resume-is-not-heard",
+        "server/handshake.py",
+        "self._count_as_heard(request)\n            connection.abort()",
+        "connection.abort()",
+    ),
+    Mutant("full-disk-is-no-outage", EXPIRY, "if backend.writable and (", "if ("),
+    Mutant("late-ping-gains-time", "server/sessions.py", "if not (is_late and", "if not (False and"),
 ]

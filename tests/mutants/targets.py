@@ -82,6 +82,8 @@ LEASES = Room(
 TIMEOUTS = Room("znoded", timeouts.MUTANTS, timeouts.TESTS)
 ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
 ROOMS += [
+    Room("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
+    Room("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),
     Room("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),
     Room(
         "znoded/zab_raft",

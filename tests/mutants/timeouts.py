@@ -9,6 +9,7 @@ HEALTH = "zab_raft/replica/health.py"
 LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"
+RAFT = "zab_raft/core/raft.py"
 UPSTREAM = "proxy/upstream.py"
 
 TESTS = [
@@ -16,18 +17,12 @@ TESTS = [
     "tests/zab_raft/peers/test_host_names.py",
     "tests/zab_raft/replica/test_health.py",
     "tests/proxy/test_slow_links.py",
-    "tests/simulation/test_timeouts.py",
 ]
 
 MUTANTS = [
-    Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
-    Mutant("slow-disks-are-a-stall", HEALTH, " + node.raft.pace.slack_ticks", ""),
     Mutant("waiting-for-a-commit-is-a-stall", HEALTH, "self._ticks = min(self._ticks, self._election_ticks)", "pass"),
     Mutant("slow-disks-hang", HEALTH, " + self._slack_ticks", ""),
     Mutant("slow-leader-hands-over-to-its-like", HEALTH, " + self._excused_ticks", ""),
-    Mutant("full-disk-takes-the-leadership", ELECTIONS, " or raft_id in self._disk_faults", ""),
-    Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
-    Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
     Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "2 * self._timeout_s", "self._timeout_s"),
     Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.of(address))", ")"),
@@ -38,4 +33,15 @@ MUTANTS = [
     Mutant("proxy-gives-up-an-arriving-frame", UPSTREAM, "self._frame_advanced(self._link)", "pass"),
     Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._frame_advanced(link)", "pass"),
     Mutant("loading-proxy-is-silent", UPSTREAM, "link.send(wire.encode(Kind.TELL))", "pass"),
+]
+#: The simulator has to notice these.
+SIMULATED = [
+    Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
+    Mutant("full-disk-takes-the-leadership", ELECTIONS, " or raft_id in self._disk_faults", ""),
+    Mutant("slow-disks-are-a-stall", HEALTH, " + node.raft.pace.slack_ticks", ""),
+    Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
+    Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
+    Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
+    Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCIES * min(ticks, limit_ticks)", "0"),
+    Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]

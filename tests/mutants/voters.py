@@ -11,7 +11,6 @@ MUTANTS = [
         "cell.bindings.get(raft_id) == other.incarnation",
         "raft_id in cell.bindings",
     ),
-    Mutant("voters-id-is-free", "replica/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
     Mutant("upgrade-records-nobody", "replica/bindings.py", " **self._peers.incarnations.known,", ""),
     Mutant("founders-are-not-bound", "replica/start.py", "if member.number in found.incarnations:", "if False:"),
     Mutant("bindings-are-not-stored", "replica/state.py", "if self.bindings else None", "if False else None"),

@@ -41,6 +41,20 @@ def test_slow_disks_elect_a_leader_that_stays_and_nobody_stalls(voters, write_el
     play(steps, voters)
 
 
+def test_rival_candidates_on_slow_disks_seldom_depose_the_winner():
+    """They do if the deciding vote takes more than three times as long to store as theirs."""
+    terms = []
+
+    def steps(run):
+        disks, term = SlowDisks(run, 6), run.leader().replica.term
+        disks.slow_down(*run.machines.values())
+        terms.append(disks.fail_over(restarts=True).replica.term - term)
+
+    for seed in range(10):
+        play(steps, seed=seed)
+    assert terms.count(1) >= 8
+
+
 @pytest.mark.parametrize("voters", [3, 5])
 def test_a_fast_candidate_is_elected_by_a_slow_voter(voters):
     def steps(run):

@@ -118,6 +118,18 @@ def test_a_learner_that_missed_the_founding_keeps_a_newer_seed(
         cell.run_until(lambda: cell[3].started.called)
 
 
+@pytest.mark.parametrize("has_met_cluster", [True, False])
+def test_a_backup_that_has_met_a_cluster_does_not_run_standalone(quick_path, has_met_cluster):
+    cell = seeded(quick_path / "cell", {1: Backups(quick_path).new})
+    cell[1].start()
+    if has_met_cluster:
+        cell[1].replica._startup._met_cluster()
+    stop_waiting(cell[1])
+    cell.roster = Membership()
+    errors = cell[1].start().errors
+    assert ["belongs to a removed or joining member" in str(each) for each in errors] == [True] * has_met_cluster
+
+
 def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(quick_path: Path) -> None:
     cell = Cell(quick_path / "cell", level=Level.SAFETY).start()
     written = cell.write(1, 2)

@@ -108,6 +108,29 @@ def test_a_member_is_replaced_below_feature_level_4_too(quick_path):
     assert raft_id(cell, 3) == 4
 
 
+def test_a_voter_whose_directory_was_never_recorded_is_replaced_too(quick_path):
+    cell = healing(quick_path, level=Level.BASE).start()
+    cell.written = cell.write(1)
+    wipe(cell[3])
+    cell.level = Level.SAFETY
+    for each in cell.running:
+        each.replica._peers.levels.supported = Level.SAFETY
+        each.replica._peers.levels.require(Level.SAFETY)
+    cell[3].start()
+    await_role(cell, 3)
+    assert raft_id(cell, 3) == 4
+
+
+def test_a_feature_level_that_a_rejoining_member_learns_leaves_its_old_files_alone(cell):
+    cell[3].kill()
+    exclude(cell[3])
+    meta = (cell[3].directory / "meta").read_bytes()
+    cell[3].start()
+    cell[3].replica._peers.levels.require(Level.SAFETY)
+    await_role(cell, 3)
+    assert (cell[3].directory / "replaced/first/meta").read_bytes() == meta
+
+
 def test_the_files_stay_as_they_are_without_a_quorum_and_count_again_when_they_are_whole(cell):
     cell[2].kill()
     cell[3].kill()
