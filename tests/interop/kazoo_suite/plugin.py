@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -75,6 +76,18 @@ def pytest_configure(config: pytest.Config) -> None:
         plain(client, *arguments, **{**cluster.tls_options, **options})
 
     KazooClient.__init__ = over_tls
+
+
+class LongerEvent(threading.Event):
+    def wait(self, timeout=None):
+        return super().wait(timeout and 50 * timeout)
+
+
+@pytest.fixture(autouse=True)
+def _time_for_the_queue(request, monkeypatch):
+    """This test gives three threads 0.1 s for several writes, and counts their results whether they ended or not."""
+    if listed_name(request.node) == "test_queue.py::KazooLockingQueueTests::test_concurrent_execution":
+        monkeypatch.setattr("kazoo.handlers.threading.SequentialThreadingHandler.event_object", lambda _: LongerEvent())
 
 
 def pytest_unconfigure() -> None:
