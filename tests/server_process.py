@@ -11,7 +11,8 @@ from znoded.testing.ports import free_port as free_port
 from znoded.testing.process import Process
 
 ROOT = Path(__file__).resolve().parent.parent
-TWISTD = "from twisted.scripts.twistd import run; run()"
+#: The server turns automatic garbage collection off once it starts. Doing so first makes its imports faster.
+TWISTD = "import gc; gc.disable(); from twisted.scripts.twistd import run; run()"
 
 
 class ServerProcess(Process):

@@ -71,8 +71,8 @@ def _install(commit: str, environment: Path) -> None:
     with tempfile.TemporaryDirectory() as source:
         subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, capture_output=True, check=True)
         for command in (
-            [sys.executable, "-m", "venv", "--clear", environment],
-            [environment / "bin" / "pip", "install", "--quiet", source],
+            [sys.executable, "-m", "venv", "--clear", "--without-pip", environment],
+            [sys.executable, "-m", "pip", "--python", environment, "install", "--quiet", "--no-compile", source],
         ):
             subprocess.run(command, capture_output=True, check=True, timeout=INSTALL_TIMEOUT_S)
     (environment / "installed").touch()

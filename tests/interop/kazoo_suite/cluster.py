@@ -102,9 +102,7 @@ class ZookeeperCluster(ManagedCluster[ManagedMember]):
         clusters[:] = [self]
 
     def terminate(self) -> None:
-        """Kazoo calls this after each class of tests. With proxies the cluster stays: six processes start slowly."""
-        if not os.environ.get(PROXIES_VARIABLE):
-            self.reset()
+        """Kazoo calls this after each class of tests. The cluster stays, since each test has a chroot of its own."""
         for member in self:
             member.expect_no_traceback()
 
