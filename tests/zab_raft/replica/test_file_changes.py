@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -12,7 +13,8 @@ from hypothesis import strategies as st
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.file_changes import FileReport, decide, differences
 from znoded.zab_raft.membership.file_record import FileRecord, decode_report, encode_report, next_report
-from znoded.zab_raft.membership.server_lines import Member, Role
+from znoded.zab_raft.membership.server_lines import Member, Role, parse_server
+from znoded.zab_raft.storage.files import Files
 
 
 def file(*numbers, site="a", observers=(), wildcard=None):
@@ -197,3 +199,21 @@ def test_the_record_is_stored_and_damage_is_noticed(tmp_path: Path):
     path.write_bytes(path.read_bytes().replace(b"edited 2", b"edited 3"))
     with pytest.raises(DirectoryError, match="corrupt"):
         record.read()
+
+
+def test_a_record_is_written_only_when_it_says_something_new(tmp_path):
+    files = Mock(wraps=Files())
+    record = FileRecord(str(tmp_path), files)
+    one, two = ({1: parse_server(1, f"{host}:2888:3888")} for host in ("one", "two"))
+    for members, edited, version, is_written in [
+        (one, (), 0, True),
+        (one, (), 7, False),
+        (two, (), 7, True),
+        (two, (1,), 7, True),
+        (two, (1,), 7, False),
+        (two, (1,), 8, True),
+        (two, (), 8, True),
+    ]:
+        files.reset_mock()
+        record.write(FileReport(members, frozenset(edited), version))
+        assert files.replace.called is is_written

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 import re
+from contextlib import suppress
 
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.file_changes import FileReport, Members, edited_numbers
@@ -70,5 +71,11 @@ class FileRecord:
             raise DirectoryError(f"{self._path} is corrupt or has an unknown format") from None
 
     def write(self, report: FileReport) -> None:
-        """Replace it durably. Raises OSError."""
+        """Replace it durably, unless it says the same: an ordinary start must not fsync. Raises OSError."""
+        with suppress(DirectoryError, OSError):
+            stored = self.read()
+            if stored and not stored.edited:  # the version only dates edits
+                stored = stored._replace(version=report.version)
+            if stored and encode_report(stored) == encode_report(report):
+                return
         self._files.replace(self._path, with_checksum(encode_report(report)))
