@@ -72,12 +72,7 @@ MUTANTS = [
         "self.messages_after_sync.append(AppendResponse(self.id, request.sender, self.term, index, **rejection))",
         "self.messages.append(AppendResponse(self.id, request.sender, self.term, index, **rejection))",
     ),
-    Mutant(
-        "vote-response-leaves-before-the-sync",
-        "raft.py",
-        "        self.messages_after_sync.append(\n            VoteResponse(\n",
-        "        self.messages.append(\n            VoteResponse(\n",
-    ),
+    Mutant("vote-response-leaves-before-the-sync", "raft.py", "if request.pre_vote and granted else", "if True else"),
     Mutant(
         "vote-request-leaves-before-the-sync",
         "raft.py",
@@ -324,6 +319,7 @@ MUTANTS = [
     ),
     Mutant("one-late-vote-elects", "raft.py", "if election.result(self.configuration) is VoteResult.WON:", "if True:"),
     Mutant("pre-vote-is-granted-behind-a-vote", "raft.py", "(self._is_storing_vote or ", "("),
+    Mutant("pre-vote-waits-for-the-disk", "raft.py", "if request.pre_vote and granted else", "if False else"),
     Mutant("only-a-new-term-is-waited-for", "raft.py", "_vote != (self.term, self.vote)", "_vote[0] != self.term"),
     Mutant("leader-whose-snapshots-fail-stays", "leadership.py", " or progress.has_lost_snapshot", ""),
     Mutant("back-off-never-ends", "pace.py", "self._latency_ticks // 2", "self._latency_ticks"),

@@ -73,6 +73,24 @@ def test_a_fast_voter_does_not_depose_the_leader_that_a_slow_one_elects():
     assert (cell[1].role, cell[2].term, cell[2].leader) == (Role.LEADER, 1, 1)
 
 
+def test_pre_votes_do_not_wait_for_slow_writes_and_split_the_vote():
+    cell = Cell()
+    cell.elect(3)
+    cell.members[1].syncs = cell.members[2].syncs = False
+    cell.propose(3, b"a")
+    cell.settle()
+    for member in (1, 2):
+        cell[member].forget_leader()
+    for member in (1, 2):
+        cell.do(member, lambda node: node.campaign())
+        cell.settle(among(1, 2))
+    for member in (1, 2):
+        cell.members[member].syncs = True
+        sync(cell, member)
+    cell.settle(among(1, 2))
+    assert (cell[1].role, cell[1].term) == (Role.LEADER, 2)
+
+
 def ticks_until_the_next_try(cell, write_ticks):
     """Member 1 stands, takes so long to store its vote, and hears nothing."""
     cell.take()

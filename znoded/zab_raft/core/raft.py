@@ -340,7 +340,9 @@ class Raft:
         return self.floor
 
     def _answer_vote(self, request: VoteRequest, granted: bool) -> None:
-        self.messages_after_sync.append(
+        """A granted pre-vote promises nothing. Behind a slow write it would arrive when this member stands itself."""
+        outbox = self.messages if request.pre_vote and granted else self.messages_after_sync
+        outbox.append(
             VoteResponse(
                 self.id,
                 request.sender,
