@@ -29,6 +29,7 @@ class HandReplica:
 
     mode = "standalone"
     stall = disk_fault = ""
+    disk_slack_ms = 0
     standalone = True
     leads = True
     pulses = 0

@@ -233,6 +233,15 @@ def test_a_member_whose_reports_are_not_confirmed_takes_no_clients_until_one_is(
     assert not house.client().is_closed
 
 
+def test_slow_disks_extend_the_time_for_a_confirmation_but_not_for_ever(house):
+    house.replica.disk_slack_ms = 7_500
+    house.stop_confirming()
+    house.wait(11_000)
+    assert not house.member.availability.turns_clients_away
+    house.wait(1_500)
+    assert house.member.availability.turns_clients_away
+
+
 def test_a_session_is_reported_once_for_what_was_heard_even_if_its_connection_is_gone(house):
     client, silent = house.client(), house.client()
     house.wait(275)

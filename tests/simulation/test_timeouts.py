@@ -9,6 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.simulation.machine import quick_directory
+from tests.simulation.outages import Outages
 from tests.simulation.scenarios import SCRIPTS, Scenario, Script
 from tests.simulation.slow_disks import SlowDisks
 from tests.simulation.trouble import ELECTION_MS
@@ -78,6 +79,27 @@ def test_the_leader_stays_when_all_disks_become_slow_and_can_still_be_transferre
         disks.slow_down(*run.machines.values())
         disks.watch(leader)
         disks.transfer(leader, followers(run)[0])
+
+    play(steps)
+
+
+def test_expiries_on_slow_disks_do_not_make_members_close_all_connections():
+    def steps(run):
+        disks, leader = SlowDisks(run, 4), run.leader()
+        outages = Outages(run)
+        holders = [outages.holder() for _ in range(3)]
+        disks.slow_down(*run.machines.values())
+        disks.watch(leader)
+        members = [each.member.availability for each in run.machines.values()]
+        for holder in holders:
+            assert holder.session_id not in run.reference.ended
+            holder.die()
+
+            def has_expired(holder=holder):
+                assert not any(each.is_cut_off for each in members)
+                return holder.session_id in run.reference.ended
+
+            run._await("expiry", has_expired)
 
     play(steps)
 

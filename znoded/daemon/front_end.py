@@ -88,6 +88,8 @@ class Role:
     log_start: Callable[[], None]
     #: At a member: whether its log has entries that are not applied yet.
     has_unapplied: Callable[[], bool] = lambda: False
+    #: At a member: what to add to a timeout that waits for a commit.
+    disk_slack_ms: Callable[[], int] = lambda: 0
 
 
 def _plain_words(_front_end: FrontEnd[Any], status: ServerStatus) -> Words:
@@ -248,7 +250,7 @@ class FrontEnd(Generic[BackendT]):
         self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
         self._expiry = SessionExpiry(state, availability, backend, leases, reactor, role.has_unapplied)
         self.applied.add(self._expiry.applied)
-        self.leader_monitor = LeaderMonitor(state, availability, backend, leases)
+        self.leader_monitor = LeaderMonitor(state, availability, backend, leases, role.disk_slack_ms)
         self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
         self._ticking.clock = reactor

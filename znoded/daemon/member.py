@@ -106,6 +106,7 @@ def assemble_member(
         tick=tick,
         log_start=partial(_log_start, state),
         has_unapplied=lambda: replica.applied_index < replica.last_index,
+        disk_slack_ms=lambda: replica.disk_slack_ms,
     )
     front_end: FrontEnd[Replica] = FrontEnd(state, availability, replica, reactor, role, hosting)
     tick_ms = report_interval_ms(config.tick_ms)

@@ -5,6 +5,8 @@ Without a leader, those that are content to read what the member knows may stay 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from twisted.logger import Logger
 
 from znoded.server.availability import Availability
@@ -24,11 +26,19 @@ LEADERLESS_ELECTIONS = 2
 class LeaderMonitor:
     """Keeps `is_cut_off` of a member up to date; `look` has to be called regularly."""
 
-    def __init__(self, state: ServerState, availability: Availability, backend: Backend, leases: Leases) -> None:
+    def __init__(
+        self,
+        state: ServerState,
+        availability: Availability,
+        backend: Backend,
+        leases: Leases,
+        disk_slack_ms: Callable[[], int],
+    ) -> None:
         self._state = state
         self._availability = availability
         self._backend = backend
         self._leases = leases
+        self._disk_slack_ms = disk_slack_ms
         self._leaderless_since_ms: int | None = state.monotonic_ms()
         self._stall = ""
 
@@ -40,8 +50,9 @@ class LeaderMonitor:
         """A leader that is heard and cannot be told anything is as good as none: no write or read gets anywhere."""
         state = self._state
         self._look_for_stall()
-        # In a reconnect storm, confirmations wait behind many commands.
-        is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= state.config.cell.election_ms
+        # Confirmations wait for the commit of an expiry, and in a reconnect storm behind many commands.
+        timeout_ms = state.config.cell.election_ms + self._disk_slack_ms()
+        is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= timeout_ms
         if self._backend.reaches_leader and is_answered:
             self._leaderless_since_ms = None
             if self._availability.is_cut_off:

@@ -349,6 +349,11 @@ class Replica:
         return self._node is not None and self.has_leader and self._members.is_connected(self._node.leader)
 
     @property
+    def disk_slack_ms(self) -> int:
+        """What to add to a timeout that waits for a commit: 0 on good disks."""
+        return self._node.raft.pace.slack_ticks * self._options.heartbeat_ms if self._node else 0
+
+    @property
     def stall(self) -> str:
         """Why this member must not serve clients: it falls behind the cluster or differs from it. Empty if it may."""
         if self._startup.floor is not None and not self.applied_index:
