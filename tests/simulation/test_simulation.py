@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -27,7 +28,10 @@ def test_x4_x6_x7_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: in
 
 
 def test_the_seeds_try_what_they_are_meant_to_try() -> None:
-    missing = {
+    reached: Counter[str] = Counter()
+    for seed in range(SEEDS, 3 * SEEDS):
+        reached += run(seed).reached
+    wanted = {
         "kill", "power cut", "stop", "pause", "suspend", "full disk", "failing disk", "checkpoint", "reconfig",
         "attach", "read", "expired", "session ended", "snapshot", "Forward", "Change", "TimeoutNow", "ReadRequest",
         "refused write", "freeze", "upgrade", "rollback", "level raised under load", "TTL node expired", "Digest",
@@ -38,11 +42,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
         "wipe", "resize by command", "standalone", "given-up member is told",
     }  # fmt: skip
-    for seed in range(SEEDS, 3 * SEEDS):
-        missing -= (+run(seed).reached).keys()
-        if not missing:
-            break
-    assert not missing
+    assert wanted <= reached.keys()
 
 
 def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:
