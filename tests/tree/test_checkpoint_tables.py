@@ -48,6 +48,7 @@ def state(tree: Tree, oldest: int | None = None) -> dict[str, object]:
         "members": (tree.roster, tree.config_version),
         "level": (tree.level, tree.level_version),
         "keyspace": (tree.keyspace_bytes, tree.keyspace_limit_bytes, tree.keyspace_default_bytes),
+        "memory": (tree.overhead_bytes, tree.voter_memory, tree.memory_limit_bytes),
         "nodes": tree.nodes,
         "children": {path: set(children) for path, children in tree.children.items()},
         "created": tree.created,

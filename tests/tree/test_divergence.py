@@ -21,6 +21,7 @@ from znoded.tree.tree import Tree
 ALARM = Alarm(b"member 2", 7, 1000)
 #: Attributes of a tree that are computed from compared ones when a checkpoint is loaded.
 DERIVED = {"children", "children_bytes", "quotas", "kept", "keyspace_bytes", "base"}
+DERIVED |= {"overhead_bytes", "memory_limit_bytes"}
 #: Those that may differ between members, or last for one command.
 LOCAL = {
     "pulse",
@@ -69,6 +70,7 @@ OTHER_VALUES = {
     "tenants": lambda tree: Tenants(tree, 1),
     "moves": lambda tree: SimpleNamespace(meta=lambda: {b"moves": b"other"}),
     "migration": lambda tree: SimpleNamespace(encode=lambda: b"other"),
+    "voter_memory": lambda tree: {1: 1},
     "session_numbers": lambda tree: {9: 9},
     "level": lambda tree: Level.TENANT_MOVES,
     "level_version": lambda tree: "other",

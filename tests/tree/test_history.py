@@ -28,7 +28,7 @@ from znoded.jute.ops import Perm
 from znoded.jute.records import Acl
 from znoded.tree.acl import SUPER
 from znoded.tree.history.block import ACL_BYTES_MOST, NOBODY, Block, ChangeKind
-from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES, MEMORY_BYTES
+from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.history.segment import (
     ABSENT,
     OF_CHILDREN,
@@ -413,7 +413,7 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
     for _ in range(100):
         client.set(b"/a", b"x" * MIB)
     assert house.tree.history.oldest > 0
-    assert house.tree.history.size_bytes <= MEMORY_BYTES
+    assert house.tree.history.size_bytes <= house.tree.options.history_memory_bytes
 
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:

@@ -11,7 +11,7 @@ from znoded.feature_level import CURRENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, DeleteRequest
-from znoded.tree import keyspace
+from znoded.tree import keyspace, memory
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
@@ -36,6 +36,7 @@ def test_the_count_is_right_after_every_kind_of_command(house: World) -> None:
     for index, command in enumerate(house.log, 1):
         list(tree.apply_batch(index, [command]))
         assert tree.keyspace_bytes == keyspace.measure(tree)
+        assert tree.overhead_bytes == memory.measure_overhead(tree)
 
 
 def test_growth_past_the_limit_is_refused_and_everything_else_works(house: World, client: Client) -> None:

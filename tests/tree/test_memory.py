@@ -1,60 +1,133 @@
-"""What a million znodes and a hundred thousand sessions may cost, measured on fewer."""
+"""The estimate of the tree's memory, and the limit that the voters' memory sets."""
 
 from __future__ import annotations
 
 import tracemalloc
-from collections.abc import Callable, Iterable
 
-from tests.jute.factory import stat, string
-from tests.tree.world import World
-from znoded.tree.proposals import new_session
+import pytest
+
+from tests.tree.test_feature_level import loaded
+from tests.tree.world import EPHEMERAL, OPEN, SECRET, World, only
+from znoded.feature_level import Level
+from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op, Perm
+from znoded.jute.records import Acl, CreateRequest, DeleteRequest
+from znoded.tree import memory, tables
+from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
 
-PARENTS, CHILDREN_EACH = 20, 1000
-#: 1 M znodes of 100 bytes have to fit into 430 MB, what the interpreter allocates around them included.
-NODE_BYTES_MOST = 400
-SESSION_BYTES_MOST = 500
+FULL = ErrorCode.QUOTA_EXCEEDED
 
 
-def allocated_by(act: Callable[[], object]) -> int:
-    """The bytes that are still allocated after `act`, by what it left behind."""
-    tracemalloc.start()
-    try:
-        before, _ = tracemalloc.get_traced_memory()
-        act()
-        return tracemalloc.get_traced_memory()[0] - before
-    finally:
-        tracemalloc.stop()
-
-
-def test_a_znode_of_a_hundred_bytes_takes_less_than_four_hundred() -> None:
-    fresh = Tree().take_changes()
-    tree = Tree()
-
-    def nodes() -> Iterable[tuple[bytes, bytes]]:
-        yield from [(key, value) for key, value in fresh[b"nodes"].items() if value is not None]
-        for parent in range(PARENTS):
-            yield b"/k%d" % parent, string(b"x" * 100) + stat()
-            for child in range(CHILDREN_EACH):
-                yield b"/k%d/%d" % (parent, child), string(b"x" * 100) + stat()
-
-    def read_table(table: bytes) -> Iterable[tuple[bytes, bytes]]:
-        return (
-            nodes() if table == b"nodes" else [(key, value) for key, value in fresh[table].items() if value is not None]
-        )
-
-    node_bytes = allocated_by(lambda: tree.load(read_table)) / (PARENTS * CHILDREN_EACH)
-    assert len(tree.nodes) == 4 + PARENTS * (CHILDREN_EACH + 1)
-    assert node_bytes < NODE_BYTES_MOST
-
-
-def test_an_idle_session_takes_less_than_five_hundred_bytes() -> None:
+def at_level(level=Level.HEALING):
     house = World()
+    assert house.apply(new_term(1, 1, SECRET, house.tree.options, level)) == (0, b"")
+    return house
 
-    def open_sessions() -> None:
-        for number in range(1, 5001):
-            house.tree.apply(number + 1, new_session(1, 1 << 56 | number << 16, 1 << 32 | number, 10_000, None))
-        house.tree.take_changes()
 
-    assert allocated_by(open_sessions) / 5000 < SESSION_BYTES_MOST
-    assert len(house.tree.sessions) == 5000
+def leave_room(house, room_bytes):
+    limit_bytes = memory.estimate(house.tree) + room_bytes
+    assert house.apply(memory.command(1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
+
+
+def test_growth_past_the_smallest_voter_is_refused_until_something_is_deleted():
+    house = at_level()
+    client = house.session()
+    leave_room(house, len(b"/a") * 2 + 72 + memory.ZNODE_BYTES + 10)
+    assert client.create(b"/a", bytes(11)) == FULL
+    assert client.create(b"/a", bytes(10)) == b"/a"
+    assert client.create(b"/b") == client.set(b"/a", bytes(11)) == FULL
+    assert client.set_acl(b"/a", only(b"ip", b"10.0.0.1")) == FULL
+    assert (house.tree.refusals["memory_bytes"], house.tree.keyspace_refusals) == (4, 0)
+    client.set(b"/a", b"0123456789")
+    assert house.data(b"/a") == b"0123456789"
+    other = house.session(1 << 56 | 0x200)
+    other.delete(b"/a")
+    assert other.create(b"/b") == b"/b"
+
+
+def test_above_a_lowered_limit_a_multi_may_use_what_it_frees():
+    house = at_level()
+    client = house.session()
+    client.create(b"/a", bytes(50))
+    leave_room(house, -1000)
+    before_bytes = memory.estimate(house.tree)
+    for size_bytes, survivor in ((51, b"/a"), (50, b"/b")):
+        client.multi(
+            (Op.DELETE, DeleteRequest(b"/a", -1)), (Op.CREATE, CreateRequest(b"/b", bytes(size_bytes), OPEN, 0))
+        )
+        assert (house.data(survivor), memory.estimate(house.tree)) == (bytes(50), before_bytes)
+
+
+@pytest.mark.parametrize("room_bytes", [481, 482, 485, 486, 487, 585, 586, 1382, 1383, 1384, 1482, 1483])
+def test_the_fast_paths_refuse_the_same_writes(room_bytes):
+    house = at_level()
+    client = house.session()
+    leave_room(house, room_bytes)
+    client.create(b"/parent")
+    client.create(b"/parent/a")
+    client.set(b"/parent", bytes(100))
+    tree = Tree()
+    list(tree.apply_batch(1, house.log))
+    assert (tree.nodes, tree.overhead_bytes) == (house.tree.nodes, house.tree.overhead_bytes)
+    assert memory.estimate(tree) <= tree.memory_limit_bytes
+
+
+def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():
+    house = at_level()
+    client = house.session()
+    leave_room(house, 0)
+    house.apply(new_term(1, 2, SECRET, house.tree.options, Level.HEALING))
+    house.tree = loaded(house.tree.take_changes())
+    assert client.create(b"/a") == FULL
+    house.apply(memory.command(1, {}))
+    assert client.create(b"/a") == b"/a"
+    assert tables.meta_of(house.tree)[b"voter_memory"] is None
+
+
+def test_the_command_needs_level_5_and_whole_pairs():
+    assert at_level(Level.SAFETY).apply(memory.command(1, {1: 1}))[0] == ErrorCode.UNIMPLEMENTED
+    assert at_level().apply(memory.command(1, {1: 1})[:-1])[0] == ErrorCode.MARSHALLING_ERROR
+
+
+def own_acl(n, entries):
+    return (*OPEN, *(Acl(Perm.READ, b"digest", b"%d:%d" % (n, each)) for each in range(entries)))
+
+
+def copy(data):
+    return bytes(bytearray(data))
+
+
+def emptied_parent(client, path, **options):
+    client.create(path, **options)
+    client.create(path + b"/c")
+    client.delete(path + b"/c")
+
+
+LONG = b"/" + b"x" * 2000
+SHAPES = {
+    "tiny": lambda client, n: client.create(b"/%d" % n),
+    "ephemeral": lambda client, n: client.create(b"/%d" % n, flags=EPHEMERAL),
+    "only children": lambda client, n: (client.create(b"/%d" % n), client.create(b"/%d/c" % n, flags=EPHEMERAL)),
+    "long paths": lambda client, n: emptied_parent(client, LONG + b"%d" % n, acl=own_acl(0, 1)),
+    "long parents": lambda client, n: (client.create(LONG + b"%d" % n), client.create(LONG + b"%d/c" % n)),
+    "short ACLs": lambda client, n: emptied_parent(client, b"/%d" % n, acl=own_acl(n, 1)),
+    "long ACLs": lambda client, n: client.create(b"/%d" % n, acl=own_acl(n, 10)),
+}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_estimate_covers_what_a_tree_allocates(shape):
+    """With so many znodes that the hash tables have just grown."""
+    house = at_level()
+    client = house.session()
+    for n in range(1366):
+        SHAPES[shape](client, n)
+    stored = {table: dict(rows) for table, rows in tables.take_everything(house.tree).items()}
+    tree = Tree()
+    tracemalloc.start()
+    tree.load(lambda table: ((copy(k), copy(v)) for k, v in stored[table].items() if v is not None))
+    allocated_bytes, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert len(tree.nodes) > 1366
+    assert memory.estimate(tree) / 3 < allocated_bytes < memory.estimate(tree)

@@ -21,7 +21,7 @@ from znoded.migrate.state import (
     ZooKeeperState,
     node_digest,
 )
-from znoded.tree import keyspace, quota
+from znoded.tree import keyspace, memory, quota
 from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
@@ -56,6 +56,7 @@ def to_tree(state: ZooKeeperState) -> Tree:
     quota.find_quotas(tree)
     quota.recount(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
+    tree.overhead_bytes = memory.measure_overhead(tree)
     dirty = tree.dirty
     dirty.nodes = dict(tree.nodes)
     dirty.created, dirty.acls, dirty.kinds = set(tree.created), set(tree.acls), set(tree.kinds)

@@ -17,6 +17,7 @@ from znoded.tree import quota
 from znoded.tree.acl import WRITE
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.history.block import DATA_CHANGED
+from znoded.tree.keyspace import fits
 from znoded.tree.plain_create import plain_create
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants.state import BEHIND_ROOT
@@ -75,7 +76,7 @@ def apply_batch(tree: Tree, first_index: int, commands: Iterable[bytes]) -> Iter
                     and (wanted_version == -1 or wanted_version == version)
                     and version >= 0  # what follows a negative one is for `next_version` to say
                     and (path < quota.ROOT_SLASH or path >= BEHIND_ROOT)  # quotas sort before policies
-                    and (added_bytes <= 0 or tree.keyspace_bytes + added_bytes <= tree.keyspace_limit_bytes)
+                    and (added_bytes <= 0 or fits(tree, added_bytes))
                     and (
                         tenants is None
                         or is_ordinary_set(

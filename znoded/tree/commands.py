@@ -18,6 +18,7 @@ which the server never takes from a client:
     -40 to -59        of a live migration: see `migration.commands`
     -60 to -69        from feature level 3, of a tenant's move: see `moves.commands`
     -70, -71          from feature level 4: see `alarms`
+    SET_MEMORY        from feature level 5: see `memory`
 """
 
 from __future__ import annotations
@@ -49,6 +50,8 @@ ATTACH = -23
 TXN = -24
 #: Which watch events clients have received.
 RECEIPTS = -33
+#: How much memory each voter has for the tree.
+SET_MEMORY = -80
 #: The sequence of a closeSession that its client did not ask for.
 EXPIRY_SEQUENCE = -1
 

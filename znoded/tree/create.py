@@ -8,7 +8,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.jute.primitives import JuteError, Reader, encode_ustring
 from znoded.jute.records import Acl
-from znoded.tree import keyspace, quota
+from znoded.tree import keyspace, memory, quota
 from znoded.tree.acl import CREATE, OPEN_ACL_RECORD, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, check_name
@@ -141,8 +141,9 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
     added_bytes, acl_bytes = len(path) + len(data) + STAT_BYTES, keyspace.acl_bytes(acl)
-    if tree.keyspace_bytes + added_bytes + acl_bytes > tree.keyspace_limit_bytes:  # which spares most creates the call
-        keyspace.check(tree, added_bytes + acl_bytes)
+    overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(path, acl)
+    if not keyspace.fits(tree, added_bytes + acl_bytes, overhead_bytes):  # which is faster
+        keyspace.check(tree, added_bytes + acl_bytes, overhead_bytes)
     if concerns_tenants:
         tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes)
         tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)

@@ -1,7 +1,7 @@
-"""The size of the whole tree, and its limit.
+"""The size of the whole tree, and its limits: `limits.keyspace_bytes`, and the memory of the voters (see `memory`).
 
-A znode counts with its path, its data, 72 bytes of Stat and length, and its ACL unless that is the open one. The limit
-is replicated state, so every member refuses the same writes. There is none at feature level 1.
+A znode counts with its path, its data, 72 bytes of Stat and length, and its ACL unless that is the open one. The limits
+are replicated state, so every member refuses the same writes. There is none at feature level 1.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
+from znoded.tree import memory
 from znoded.tree.acl import Acls, size_bytes
 from znoded.tree.refusal import Refused
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 DEFAULT_LIMIT_BYTES = 2 << 30
-NO_LIMIT = (1 << 63) - 1
+NO_LIMIT = memory.NO_LIMIT
 #: As a setting: the cell's default applies. A setting of 0 means no limit.
 UNSET = -1
 
@@ -31,12 +32,27 @@ def measure(tree: Tree) -> int:
     return sum(map(len, tree.nodes)) + sum(map(len, tree.nodes.values())) + sum(map(size_bytes, tree.acls.values()))
 
 
-def check(tree: Tree, added_bytes: int) -> None:
-    """Refuse growth past the limit. A multi may always use the space that its earlier operations freed."""
+def fits(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> bool:
+    """Whether the tree is within both limits after this growth."""
+    total_bytes = tree.keyspace_bytes + added_bytes
+    return (
+        total_bytes <= tree.keyspace_limit_bytes
+        and total_bytes + tree.overhead_bytes + added_overhead_bytes <= tree.memory_limit_bytes
+    )
+
+
+def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
+    """Refuse growth past a limit. A multi may always use the space that its earlier operations freed."""
     total_bytes = tree.keyspace_bytes + added_bytes
     before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes
     if added_bytes > 0 and total_bytes > max(tree.keyspace_limit_bytes, before_bytes):
         tree.keyspace_refusals += 1
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+    added_bytes += added_overhead_bytes
+    total_bytes = memory.estimate(tree) + added_bytes
+    is_freed = tree.undo is not None and total_bytes <= tree.undo.keyspace_bytes + tree.undo.overhead_bytes
+    if added_bytes > 0 and total_bytes > tree.memory_limit_bytes and not is_freed:
+        tree.refusals["memory_bytes"] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
 

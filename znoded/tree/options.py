@@ -22,7 +22,8 @@ class TreeOptions:
     `history_bytes`, `history_retention_ms`: how much of the history is kept. `sasl_ids` and `x509_ids`: ACLs may name
     identities of these schemes, as far as clients can gain them. `children_bytes`: the names of a znode's children
     together. `acl_entries`: the entries of one ACL. `keyspace_bytes`: the limit that this member sets when it leads,
-    0 for none and None for the default; the one in force is `Tree.keyspace_limit_bytes`.
+    0 for none and None for the default; the one in force is `Tree.keyspace_limit_bytes`. `history_memory_bytes`: how
+    much of the history may wait in memory for a checkpoint.
     """
 
     ttl_nodes: bool = True
@@ -32,6 +33,7 @@ class TreeOptions:
     x509_ids: bool = False
     history_bytes: int = 256 * 1024 * 1024
     history_retention_ms: int = 3_600_000
+    history_memory_bytes: int = 64 * 1024 * 1024
     children_bytes: int = 32 * 1024 * 1024
     acl_entries: int = 1_000
     keyspace_bytes: int | None = None

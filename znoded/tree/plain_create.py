@@ -13,6 +13,7 @@ from znoded.jute.ops import CreateFlags, EventType
 from znoded.jute.stat import STAT
 from znoded.tree.acl import OPEN_ACL_RECORD
 from znoded.tree.history.block import PARENT_END
+from znoded.tree.memory import PARENT_BYTES, ZNODE_BYTES
 from znoded.tree.sequence import numbered
 from znoded.tree.znode import CHILD_FIELDS, INT32_MAX, NO_OWNER, NO_OWNER_BYTES, OWNER_SLICE
 
@@ -66,6 +67,7 @@ def plain_create(
     stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
     node = command[data_at:data_end] + stat
     keyspace_bytes = tree.keyspace_bytes + len(path) + len(node)
+    overhead_bytes = tree.overhead_bytes + ZNODE_BYTES + len(path)
     if (
         path in nodes
         or parent in tree.acls
@@ -75,6 +77,7 @@ def plain_create(
         or parent_node[OWNER_SLICE] != NO_OWNER_BYTES
         or names_bytes > tree.options.children_bytes
         or keyspace_bytes > tree.keyspace_limit_bytes
+        or keyspace_bytes + overhead_bytes + PARENT_BYTES + slash >= tree.memory_limit_bytes
         or INT32_MAX in (created, cversion)
     ):
         return None
@@ -90,6 +93,7 @@ def plain_create(
     dirty.created.add(parent)
     if not is_ephemeral and (siblings := tree.children.get(parent)):
         siblings[path] = None
+        tree.overhead_bytes = overhead_bytes
         tree.children_bytes[parent] = names_bytes
     else:
         tree.link(path, parent, owner)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
 from znoded.jute.records import SetAclRequest
-from znoded.tree import keyspace
+from znoded.tree import keyspace, memory
 from znoded.tree.acl import ADMIN
 from znoded.tree.history.block import ChangeKind, kept_acl
 from znoded.tree.paths import check_path
@@ -35,7 +35,7 @@ def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, recor
     if request.version not in (-1, aversion_of(node)):
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))
-    keyspace.check(tree, added_bytes)
+    keyspace.check(tree, added_bytes, memory.acl_overhead(path, acl) - memory.acl_overhead(path, tree.acls.get(path)))
     check_overhead(tree, path, 0, added_bytes, 0)
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)

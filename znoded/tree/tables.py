@@ -9,7 +9,7 @@ meta       zxid, term, cell_secret, options, session_numbers, history_oldest, ro
            base and jumps, once the zxid has jumped; level and keyspace, from feature level 2; migration, during one;
            tenants, the zxid of the first policy, once there has been one;
            receipts, while a session has one; moves and ending_sessions, from feature level 3, while used;
-           alarms, from feature level 4, while there is one
+           alarms, from feature level 4, while there is one; voter_memory, from feature level 5, while a voter has any
 
 The history has tables of its own (`history_log`, `history_segment`).
 """
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree import alarms, keyspace, quota, receipts
+from znoded.tree import alarms, keyspace, memory, quota, receipts
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -142,6 +142,7 @@ def meta_of(tree: Tree) -> Changed:
         b"receipts": receipts.encode(tree.receipts) or None,
         b"tenants": LONG.pack(tree.tenants.since_zxid) if tree.tenants else None,
         b"alarms": alarms.encode(tree.alarms.values()) if tree.alarms else None,
+        b"voter_memory": memory.encode(tree.voter_memory) or None,
         **tree.moves.meta(),
         **_zxid_mapping(tree),
         **_level_fields(tree),
@@ -188,11 +189,13 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
 
 
 def load(tree: Tree, read_table: ReadTable) -> None:
-    """Replace the state of `tree` by that in the tables. Tables without a root are those of a new cell."""
-    nodes = dict(read_table(NODES))
-    if b"/" not in nodes:
-        return
+    """Replace the state of `tree` by that in the tables. Tables without a zxid are those of a new cell.
+
+    The old znodes are dropped before the new ones are read: the memory may not hold both.
+    """
     meta = dict(read_table(META))
+    if b"zxid" not in meta:
+        return
     _load_level(tree, meta)
     tree.zxid = LONG.unpack(meta[b"zxid"])[0]
     tree.base = LONG.unpack(meta[b"base"])[0] if b"base" in meta else 0
@@ -204,19 +207,23 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.session_numbers = _decode_numbers(meta[b"session_numbers"])
     tree.roster = meta[b"roster"]
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]
-    tree.nodes = nodes
+    tree.nodes, tree.children, tree.children_bytes, tree.sessions = {}, {}, {}, {}
+    tree.created, tree.acls, tree.kinds, tree.dirty = {}, {}, {}, Dirty()
+    tree.nodes = dict(read_table(NODES))
     tree.created = {path: INT.unpack(value)[0] for path, value in read_table(CREATED)}
     tree.acls = {path: tree.interned(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}
-    tree.kinds = {path: LONG.unpack(value)[0] for path, value in read_table(KINDS)}
+    if kinds := dict(read_table(KINDS)):  # by the keys of `nodes`, which spares a copy of each path
+        tree.kinds = {path: LONG.unpack(kinds[path])[0] for path in filter(kinds.__contains__, tree.nodes)}
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
     tree.alarms = alarms.decode(meta[b"alarms"]) if b"alarms" in meta else {}
     tree.history.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
     tree.history.acl_changed(tree.zxid)  # maybe
-    tree.dirty = Dirty()
     tree.dirty_bytes = 0
     _find_children_and_owners(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
+    tree.overhead_bytes = memory.measure_overhead(tree)
+    memory.load(tree, meta.get(b"voter_memory", b""))
     tree.quotas = {}
     quota.find_quotas(tree)
     tree.moves = Moves.of_meta(tree, meta)

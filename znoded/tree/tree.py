@@ -17,7 +17,7 @@ from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
-from znoded.tree import alarms, batch, keyspace, tables
+from znoded.tree import alarms, batch, keyspace, memory, tables
 from znoded.tree.acl import ADMIN, OPEN_ACL, READ, SUPER, Acls, Identities, Identity, allowed, fix_acl, size_bytes
 from znoded.tree.commands import (
     ATTACH,
@@ -27,6 +27,7 @@ from znoded.tree.commands import (
     HEAD_BYTES,
     NEW_TERM,
     RECEIPTS,
+    SET_MEMORY,
     SET_ROSTER,
     TXN,
     IdentityCache,
@@ -135,6 +136,11 @@ class Tree:
         self.keyspace_default_bytes = 0
         #: Writes that this process saw refused for that limit; not replicated.
         self.keyspace_refusals = 0
+        #: What the tree takes in memory beside `keyspace_bytes` (see `memory`).
+        self.overhead_bytes = 0
+        #: Member number -> the bytes that this voter has for the tree; and the smallest of these.
+        self.voter_memory: dict[int, int] = {}
+        self.memory_limit_bytes = memory.NO_LIMIT
         self.cell_secret = b""
         #: Who the members of the cell are, opaque here, and the zxid since when; empty and 0 for a member alone.
         self.roster = b""
@@ -167,6 +173,7 @@ class Tree:
         self.dirty.nodes.update(self.nodes)
         self.dirty.acls.update(self.acls)
         self.keyspace_bytes = keyspace.measure(self)
+        self.overhead_bytes = memory.measure_overhead(self)
 
     # ---- commands
 
@@ -310,7 +317,9 @@ class Tree:
 
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
         """Store a znode's ACL. None is the open one, or that the znode is gone."""
-        added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(self.acls.pop(path, None))
+        before = self.acls.pop(path, None)
+        added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(before)
+        self.overhead_bytes += memory.acl_overhead(path, acl) - memory.acl_overhead(path, before)
         if acl is not None:
             self.acls[path] = acl
         self.keyspace_bytes += added_bytes
@@ -320,6 +329,7 @@ class Tree:
 
     def link(self, path: bytes, parent: bytes, owner: int) -> None:
         """A znode is a child of its parent, and an ephemeral of its owner if it has one."""
+        self.overhead_bytes += memory.link_overhead(self, path, parent)
         siblings = self.children.get(parent)
         if siblings is None:
             self.children[parent] = {path: None}
@@ -341,6 +351,7 @@ class Tree:
         else:
             del self.children[parent]
             del self.children_bytes[parent]
+        self.overhead_bytes -= memory.link_overhead(self, path, parent)
         if owner in self.sessions:
             self.sessions[owner].disown(path)
         elif owner:
@@ -405,6 +416,7 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     SET_ROSTER: set_roster,
     ATTACH: attach_session,
     RECEIPTS: record_receipts,
+    SET_MEMORY: memory.set_memory,
     **begin.INTERNAL_OPS,
     **move_commands.INTERNAL_OPS,
     **alarms.INTERNAL_OPS,

@@ -31,7 +31,7 @@ class Undo:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         #: The size of the tree before the multi.
-        self.keyspace_bytes = tree.keyspace_bytes
+        self.keyspace_bytes, self.overhead_bytes = tree.keyspace_bytes, tree.overhead_bytes
         self._tenants = tree.tenants
         self._first_event = len(tree.events)
         self._before: dict[bytes, _Before] = {}

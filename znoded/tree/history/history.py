@@ -119,6 +119,7 @@ class History(HistorySearch):
     ) -> None:
         super().__init__(limit_bytes, retention_ms, pulse, read_stored)
         self._tree = tree
+        self.memory_bytes = tree.options.history_memory_bytes
         #: No ACL has changed after this revision.
         self.last_acl_revision = 0
 

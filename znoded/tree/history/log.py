@@ -49,8 +49,6 @@ AHEAD_SHARE = 2 / 3
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
-#: The blocks in memory take so much at most, however far the checkpoint is behind: then the oldest changes go.
-MEMORY_BYTES = 64 * 1024 * 1024
 LAST_REVISION = (1 << 63) - 1
 
 
@@ -98,6 +96,8 @@ class HistoryLog:
         self.read_stored = read_stored
         self._limit_bytes = limit_bytes
         self._retention_ms = retention_ms
+        #: The blocks in memory take so much at most, however far the checkpoint is behind: then the oldest changes go.
+        self.memory_bytes = limit_bytes
         #: Later revisions are not dropped for their age, whatever their times say: a leader's clock may be wrong.
         self.aged_revision = LAST_REVISION
         #: When a block and a segment are full.
@@ -222,7 +222,7 @@ class HistoryLog:
         """Drop the oldest segments while there is too much; given the time, also those beyond the retention."""
         while (last := self._oldest_end()) is not None and (
             self.size_bytes > self._limit_bytes
-            or self._tail_bytes > MEMORY_BYTES
+            or self._tail_bytes > self.memory_bytes
             or (
                 now_ms is not None
                 and last.last_time_ms < now_ms - self._retention_ms

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_buffer
-from znoded.tree import keyspace
+from znoded.tree import keyspace, memory
 from znoded.tree.commands import encode_command
 from znoded.tree.moves import znodes
 from znoded.tree.moves.copy import Item
@@ -204,7 +204,8 @@ def _load(tree: Tree, step: Step) -> None:
         items[path] = item
     if placement.loaded + len(items) > placement.total:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    keyspace.check(tree, sum(item.keyspace_bytes for item in items.values()))
+    overhead_bytes = sum(memory.ZNODE_BYTES + len(path) + memory.acl_overhead(path, items[path].acl) for path in items)
+    keyspace.check(tree, sum(item.keyspace_bytes for item in items.values()), overhead_bytes)
     for path, item in items.items():
         tree.pulse()
         if path == roots[0]:

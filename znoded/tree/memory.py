@@ -1,0 +1,78 @@
+"""The memory that the tree takes, as an estimate that is equal at all members, and how much of it the voters have.
+
+The estimate is `Tree.keyspace_bytes` plus `Tree.overhead_bytes`. Its constants cover CPython's objects and hash tables
+at their emptiest. They decide which writes are refused, so changing one needs a new feature level.
+
+    SET_MEMORY    from feature level 5: pairs of byte member number, long bytes for the tree, up to the end
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from znoded.feature_level import Level
+from znoded.jute.errors import ErrorCode
+from znoded.tree.acl import Acls
+from znoded.tree.commands import SET_MEMORY, encode_command
+from znoded.tree.refusal import Refused
+
+if TYPE_CHECKING:
+    from znoded.tree.tree import Tree
+
+NO_LIMIT = (1 << 63) - 1
+#: Each of the first three comes with one more copy of the path, as a key of another table.
+ZNODE_BYTES = 400
+PARENT_BYTES = 400
+ACL_BYTES = 144
+ACL_ENTRY_BYTES = 176
+
+_VOTER = struct.Struct(">Bq")
+
+
+def estimate(tree: Tree) -> int:
+    return tree.keyspace_bytes + tree.overhead_bytes
+
+
+def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
+    """What a znode that is not among its parent's children adds when it is put there."""
+    return ZNODE_BYTES + len(path) + (0 if parent in tree.children else PARENT_BYTES + len(parent))
+
+
+def acl_overhead(path: bytes, acl: Acls | None) -> int:
+    """What a znode's ACL adds, as if no other znode shared it. None is the open one."""
+    return 0 if acl is None else ACL_BYTES + len(path) + ACL_ENTRY_BYTES * len(acl)
+
+
+def measure_overhead(tree: Tree) -> int:
+    """`Tree.overhead_bytes`, counted from scratch. The root is nobody's child."""
+    nodes, parents, acls = tree.nodes, tree.children, tree.acls
+    return (
+        (ZNODE_BYTES * (len(nodes) - 1) + sum(map(len, nodes)) - len(b"/"))
+        + (PARENT_BYTES * len(parents) + sum(map(len, parents)))
+        + (ACL_BYTES * len(acls) + sum(map(len, acls)) + ACL_ENTRY_BYTES * sum(map(len, acls.values())))
+    )
+
+
+def encode(voter_memory: Mapping[int, int]) -> bytes:
+    return b"".join(_VOTER.pack(*each) for each in sorted(voter_memory.items()))
+
+
+def load(tree: Tree, encoded: bytes) -> None:
+    """Put in force what `encode` gave."""
+    tree.voter_memory = dict(_VOTER.iter_unpack(encoded))
+    tree.memory_limit_bytes = min(tree.voter_memory.values(), default=NO_LIMIT)
+
+
+def command(time_ms: int, voter_memory: Mapping[int, int]) -> bytes:
+    return encode_command(time_ms, 0, 0, 0, SET_MEMORY, b"", encode(voter_memory))
+
+
+def set_memory(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    """The internal op SET_MEMORY."""
+    if tree.level < Level.HEALING:
+        raise Refused(ErrorCode.UNIMPLEMENTED)
+    if len(record) % _VOTER.size:
+        raise Refused(ErrorCode.MARSHALLING_ERROR)
+    load(tree, record)
