@@ -18,7 +18,7 @@ from znoded.jute.records import (
     SetAclRequest,
     SetDataRequest,
 )
-from znoded.tree import alarms, lock_delay, proposals, quota
+from znoded.tree import alarms, lock_delay, memory, proposals, quota
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, TXN, encode_command, encode_identities
 from znoded.tree.delete import RESERVED
@@ -71,6 +71,7 @@ class Generator:
             self._move: 8,
             self._members: 1,
             self._alarm: 1,
+            self._voter_memory: 0.6,
             self._begin_term: 0.6,
             self._repeat: 2,
             self._migrate: 0.4,
@@ -246,6 +247,10 @@ class Generator:
         alarm = alarms.Alarm(self.pick(hostile.NAMES + hostile.BAD_NAMES), len(self.log), self._time_ms())
         clear = alarms.clear_command(self._time_ms(), list(self.tree.alarms.values())[:2])
         self._add(self.pick([alarms.raise_command(alarm), alarms.raise_command(alarm), clear]))
+
+    def _voter_memory(self):
+        smallest = self.pick([1 << 40, 1 << 40, memory.estimate(self.tree) + 2000])
+        self._add(memory.command(self._time_ms(), self.pick([{}, {1: smallest, 2: 1 << 41}])))
 
     def _repeat(self):
         """A late copy of a command, or the beginning of one."""

@@ -115,6 +115,7 @@ def _state(tree):
     )
     state["ephemerals"] = sorted((each.id, sorted(each.ephemerals or ())) for each in tree.sessions.values())
     state["kept"], state["keyspace"] = sorted(tree.kept.items()), tree.keyspace_bytes
+    state["memory"] = tree.overhead_bytes, tree.memory_limit_bytes
     if not (tree.migration and tree.migration.is_loading):
         state["quotas"] = sorted(tree.quotas.items())
         tenants = tree.tenants.by_name.values() if tree.tenants else ()
