@@ -19,9 +19,14 @@ PRIVATE_NAMES = {
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_doReadOrWrite"},
     "twisted.internet.tcp": {"_addressType"},
-    "twisted.protocols.basic": {"_busyReceiving"},
     "twisted.protocols.tls": {"_aggregator", "_flushSendBIO", "_handshakeDone", "_reason", "_tlsConnection"},
-    "twisted.web.http": {"_handlingRequest", "_log", "_waitingForTransport"},
+    "twisted.web.http": {
+        "_dataBuffer",
+        "_handlingRequest",
+        "_log",
+        "_respondToBadRequestAndDisconnect",
+        "_waitingForTransport",
+    },
 }
 #: Those that Kazoo's own test harness uses, and so the stand-in for it.
 HARNESS_NAMES = {"_call", "_CONNECTION_DROP", "_SESSION_EXPIRED"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from random import Random
 
 import pytest
 
@@ -119,6 +120,43 @@ def test_who_does_not_read_while_a_request_of_his_waits_is_cut_off(house: ApiHou
     client.transport.block()
     house.pass_time(http.REQUEST_TIMEOUT_S + 1)
     assert client.transport.disconnecting
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+@pytest.mark.parametrize("first", ["/v1/get?key=/", "/v1/watch?key=/a", "/v1/nothing"])
+def test_input_is_bounded_whenever_the_transport_pauses_and_resumes(
+    house: ApiHouse, first: str, is_blocked: bool
+) -> None:
+    client, chance = house.dial(), Random(1)
+    client.send(first)
+    request = b"GET /v1/get?key=/ HTTP/1.1\r\nHost: x\r\n\r\n"
+    steps = [house.turn, house.turn, *([client.transport.block, client.transport.unblock] * is_blocked)]
+    sent = 0
+    for _ in range(300):
+        if client.transport.producerState == "producing":
+            client.channel.dataReceived(request * 100)
+            sent += 100
+        chance.choice(steps)()
+        assert (sent - answers(client).count("HTTP/1.1 ")) * len(request) < http.READ_AHEAD_BYTES + 101 * len(request)
+    if "watch" not in first:
+        client.transport.unblock()
+        house.settle()
+        assert answers(client).count("HTTP/1.1 ") == sent + 1
+        assert client.transport.producerState == "producing"
+
+
+def test_a_drain_answers_one_of_the_pipelined_requests_and_closes(house: ApiHouse) -> None:
+    client = pipelined_gets(house, 100)
+    client.channel.close_when_answered()
+    house.settle()
+    assert (answers(client).count("HTTP/1.1 200"), answers(client).count("Connection: close")) == (2, 1)
+    assert client.transport.disconnecting
+
+
+def test_a_content_length_of_thousands_of_digits_is_a_bad_request(house: ApiHouse) -> None:
+    client = house.dial()
+    client.channel.dataReceived(b"POST /v1/txn HTTP/1.1\r\nContent-Length: %s\r\n\r\n" % (b"9" * 5000))
+    assert (client.answer()[0], client.transport.disconnecting) == (400, True)
 
 
 def test_a_fault_of_ours_shows_no_traceback(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,7 @@ class ApiChannel(LimitedChannel):
     site: ApiSite
     #: Of its answers that it has not read yet; some of it may have left.
     _unread_bytes = 0
+    _is_draining = False
 
     def written(self, size_bytes: int) -> None:
         """So much of an answer was written; who does not read it owes it. What is small enough, the transport takes."""
@@ -45,15 +46,23 @@ class ApiChannel(LimitedChannel):
 
     def close_when_answered(self) -> None:
         """For a drain: close after the current request. A stream or a wait for a lock ends with `stopping`."""
-        if not self.requests:
+        self._is_draining = True
+        if not self.has_input:
             self.loseConnection()
-            return
-        self.persistent = 0
-        request = self.requests[0]
-        request.setHeader(b"connection", b"close")
-        interrupt, request.interrupt = request.interrupt, None
-        if interrupt is not None:
-            interrupt()
+        elif self.requests:
+            self.persistent = 0
+            request = self.requests[0]
+            request.setHeader(b"connection", b"close")
+            interrupt, request.interrupt = request.interrupt, None
+            if interrupt is not None:
+                interrupt()
+
+    def checkPersistence(self, request: ApiRequest, version: bytes) -> bool:
+        """A request that was received before a drain, and is parsed after it, is the last one."""
+        if self._is_draining:
+            request.setHeader(b"connection", b"close")
+            return False
+        return bool(super().checkPersistence(request, version))  # type: ignore[no-untyped-call]
 
     def lineLengthExceeded(self, line: bytes) -> None:
         """A long key in a query gets an error; Twisted alone would close the connection without one."""

@@ -109,7 +109,7 @@ class Api(Resource):
         self._site.requests[operation, result] += 1
 
     def _route(self, request: ApiRequest) -> Schema:
-        path = request.path.decode(errors="replace")
+        path = request.path.decode()
         methods = self._routes.get(path)
         if methods is None:
             raise errors.no_such_page(path)

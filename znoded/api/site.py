@@ -97,8 +97,10 @@ class ApiSite(LimitedSite):
         if not self._connections[host]:
             del self._connections[host]
 
-    def refused(self, channel: ApiChannel, refusal: Refusal) -> tuple[int, str, bytes]:
-        if refusal is Refusal.LINE_TOO_LONG:
+    def refused(self, channel: ApiChannel, refusal: Refusal, why: str) -> tuple[int, str, bytes]:
+        if refusal is Refusal.BAD_TARGET:
+            error = errors.bad_request(why)
+        elif refusal is Refusal.LINE_TOO_LONG:
             error = errors.bad_request("the URL or a header is longer than 16 KiB; send a long path by POST")
         else:
             error = errors.busy() if refusal is Refusal.BUSY else errors.value_too_large(self.value_limit_bytes)

@@ -33,7 +33,7 @@ OPERATOR_BODY_BYTES = 12 * 1024 * 1024
 ACCEPTS_PER_TURN = 4
 #: In a crowd, a client that has not read its answer for so long counts as one that only waits.
 STALLED_S = 2.0
-CLOSE_REASONS = ("displaced", "busy", "body_too_large", "slow_reader")
+CLOSE_REASONS = ("displaced", "busy", "body_too_large", "bad_target", "slow_reader")
 
 
 class OperatorChannel(LimitedChannel):
@@ -57,13 +57,13 @@ class OperatorChannel(LimitedChannel):
 
     def requestDone(self, request: LimitedRequest) -> None:
         self.waits_since_s = self.site.reactor.seconds()
-        super().requestDone(request)  # type: ignore[no-untyped-call]
+        super().requestDone(request)
 
     def pauseProducing(self) -> None:
         if self._unread is None:
             self.waits_since_s = self.site.reactor.seconds()
             self._unread = self.callLater(REQUEST_TIMEOUT_S, self._cut_off)
-        super().pauseProducing()  # type: ignore[no-untyped-call]
+        super().pauseProducing()
 
     def resumeProducing(self) -> None:
         self._stop_timer()
@@ -143,8 +143,10 @@ class OperatorSite(LimitedSite):
     def leave(self, channel: OperatorChannel) -> None:
         self._channels.pop(channel, None)
 
-    def refused(self, channel: OperatorChannel, refusal: Refusal) -> tuple[int, str, bytes]:
-        if refusal is Refusal.BUSY:
+    def refused(self, channel: OperatorChannel, refusal: Refusal, why: str) -> tuple[int, str, bytes]:
+        if refusal is Refusal.BAD_TARGET:
+            status = HTTPStatus.BAD_REQUEST
+        elif refusal is Refusal.BUSY:
             status, why = HTTPStatus.SERVICE_UNAVAILABLE, f"all {self._max_connections} connections are busy; retry"
         else:
             status, why = HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the request body is larger than {BODY_BYTES} bytes"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
-from urllib.parse import unquote_to_bytes
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
@@ -53,7 +52,7 @@ class Router(Resource):
 
     def render(self, request: LimitedRequest) -> int:
         """Begin to answer."""
-        self.serve(request, unquote_to_bytes(request.path).decode(errors="replace"))
+        self.serve(request, request.path.decode())
         return NOT_DONE_YET
 
     def serve(self, request: LimitedRequest, path: str) -> None:

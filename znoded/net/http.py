@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
+from functools import partial
 from io import BytesIO
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +19,10 @@ from twisted.web.http import HTTPChannel
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
+from znoded.net.http_target import InvalidTarget, parse_target
 from znoded.net.reactor_types import Reactor
+
+log = Logger()
 
 DONE = Failure(ConnectionDone())
 #: From the first byte of a connection, or the end of its last request, to the whole of the next one. A client has the
@@ -26,25 +30,36 @@ DONE = Failure(ConnectionDone())
 REQUEST_TIMEOUT_S = 60.0
 #: The bodies of all requests that a site is receiving, at most.
 BODIES_BYTES = 256 * 1024 * 1024
+#: A connection is not read while so much of its input waits. Up to that it is, to notice a client that leaves.
+READ_AHEAD_BYTES = 16 * 1024
 
 
 class Refusal(Enum):
-    """Why a request is not read to its end."""
+    """Why a request reaches no handler."""
 
     BUSY = auto()
     BODY_TOO_LARGE = auto()
     LINE_TOO_LONG = auto()
+    BAD_TARGET = auto()
 
 
 class LimitedChannel(HTTPChannel):
-    """One connection."""
+    """One connection. `_serve_next` alone gives input to Twisted's parser, and `_advance` decides whether to read.
+
+    A request is parsed only when the one before it is answered, and the transport has taken that answer: answers can be
+    a thousand times as large as requests.
+    """
 
     site: LimitedSite
     _is_counted = False
-    _may_serve = False
-    #: Serves the request whose turn is to come.
-    _next: Callable[[], None] | None = None
-    _closing: Any = None
+    #: Received and not parsed yet.
+    _input = b""
+    #: Whether a call of `_serve_next` is pending or running.
+    _is_scheduled = False
+    #: Hands the request that was just parsed to its handler.
+    _parsed: Callable[[], None] | None = None
+    _is_closing = False
+    _abort_timer: Any = None
 
     def connectionMade(self) -> None:
         super().connectionMade()  # type: ignore[no-untyped-call]
@@ -54,10 +69,63 @@ class LimitedChannel(HTTPChannel):
             self.refuse(Refusal.BUSY)
 
     def dataReceived(self, data: bytes) -> None:
-        if self._is_counted:
-            # Data that waited for an answer comes by here again.
-            self._may_serve = self._may_serve or not self._busyReceiving
+        if not self._is_closing:
+            self._input += data
+            self._advance(at_once=True)
+
+    def _advance(self, at_once: bool = False) -> None:
+        """Schedule the next request if it may be served, and read only while input and output have room.
+
+        It follows each call in which Twisted pauses or resumes the transport by rules of its own, and overrules them.
+        """
+        if self._can_serve and not self._is_scheduled:
+            self._is_scheduled = True
+            if at_once:
+                self._serve_next()
+            else:
+                self.callLater(0, self._serve_next)
+        transport: Any = self.transport
+        if self._is_closing:
+            return
+        if self.is_blocked or len(self._input) >= READ_AHEAD_BYTES:
+            transport.pauseProducing()
+        else:
+            transport.resumeProducing()
+
+    @property
+    def _can_serve(self) -> bool:
+        return bool(self._input) and not (self._handlingRequest or self.is_blocked or self._is_closing)
+
+    def _serve_next(self) -> None:
+        """Parse up to the end of one request, and call its handler."""
+        try:
+            if self._can_serve:
+                self._parse()
+                serve, self._parsed = self._parsed, None
+                if serve is not None and not self._is_closing:
+                    serve()
+        except Exception:
+            log.failure("internal error in an HTTP request; closing its connection")
+            self.abort()
+        self._is_scheduled = False
+        self._advance()
+
+    def _parse(self) -> None:
+        data, self._input = self._input, b""
+        try:
             super().dataReceived(data)  # type: ignore[no-untyped-call]
+        except ValueError:  # a Content-Length with more digits than `int` takes
+            self._respondToBadRequestAndDisconnect()  # type: ignore[no-untyped-call]
+        self._input = b"".join(self._dataBuffer)  # what follows the request
+        self._dataBuffer.clear()
+
+    def request_parsed(self, serve: Callable[[], None]) -> None:
+        """`serve` is called when the parser has returned."""
+        self._parsed = serve
+
+    def requestDone(self, request: LimitedRequest) -> None:
+        super().requestDone(request)  # type: ignore[no-untyped-call]
+        self._advance()
 
     def callLater(self, period_s: float, act: Any) -> Any:
         """The clock of its timeout."""
@@ -77,7 +145,12 @@ class LimitedChannel(HTTPChannel):
     @property
     def is_answering(self) -> bool:
         """Whether a whole request has arrived and its answer is not finished."""
-        return bool(self._handlingRequest) and self._closing is None
+        return bool(self._handlingRequest) and not self._is_closing
+
+    @property
+    def has_input(self) -> bool:
+        """Whether something was received that is not answered yet."""
+        return bool(self.requests or self._input)
 
     def resetTimeout(self) -> None:
         """A byte now and then does not make a request last longer."""
@@ -86,57 +159,45 @@ class LimitedChannel(HTTPChannel):
         """Close it without Twisted's log line, which clients could cause as often as they like."""
         self.loseConnection()
 
-    def serve(self, serve: Callable[[], None]) -> None:
-        """Serve a request: one at once, those sent along with it when others had their turn.
-
-        And none before the client has read what it asked for: answers can be a thousand times as large as requests.
-        """
-        if self._may_serve and not self.is_blocked:
-            self._may_serve = False
-            serve()
-            return
-        self._next = serve
-        self.setTimeout(REQUEST_TIMEOUT_S)  # type: ignore[no-untyped-call]
-        self.callLater(0, self._serve_next)
-
-    def _serve_next(self) -> None:
-        if self._next is not None and not self.is_blocked:
-            serve, self._next = self._next, None
-            self.setTimeout(None)  # type: ignore[no-untyped-call]
-            serve()
-
     def written(self, size_bytes: int) -> None:
         """So much of an answer was written."""
 
+    def pauseProducing(self) -> None:
+        super().pauseProducing()  # type: ignore[no-untyped-call]
+        self._advance()
+
     def resumeProducing(self) -> None:
         super().resumeProducing()  # type: ignore[no-untyped-call]
-        if self._next is not None:
-            self.callLater(0, self._serve_next)
+        self._advance()
 
     def loseConnection(self) -> None:
         """Close when the client has read what is left. Twisted alone would wait for that without end."""
-        self._next = None
-        if self._closing is None:
-            self._closing = self.callLater(REQUEST_TIMEOUT_S, self.abort)
+        if not self._is_closing:
+            self._is_closing = True
+            self._abort_timer = self.callLater(REQUEST_TIMEOUT_S, self.abort)
+            transport: Any = self.transport
+            transport.resumeProducing()  # TLS closes only after it has read the client's close_notify
             super().loseConnection()  # type: ignore[no-untyped-call]
 
     def abort(self) -> None:
         """Close at once."""
+        self._is_closing = True
         transport: Any = self.transport
         transport.abortConnection()
 
     def connectionLost(self, reason: Failure = DONE) -> None:
         self.site.open_channels.discard(self)
-        self._next = None
-        if self._closing is not None and self._closing.active():
-            self._closing.cancel()
+        self._is_closing = True
+        self._input = b""
+        if self._abort_timer is not None and self._abort_timer.active():
+            self._abort_timer.cancel()
         if self._is_counted:
             self.site.leave(self)
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
-    def refuse(self, refusal: Refusal) -> None:
-        """Answer a request that is not read to its end, and close."""
-        status, phrase, body = self.site.refused(self, refusal)
+    def refuse(self, refusal: Refusal, why: str = "") -> None:
+        """Answer a request that reaches no handler, and close. `why` says what is wrong with a target."""
+        status, phrase, body = self.site.refused(self, refusal, why)
         head = b"HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
         transport: Any = self.transport
         transport.write(head % (status, phrase.encode(), len(body)) + body)
@@ -219,11 +280,22 @@ class LimitedRequest(Request):
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
         self._count_out()
         if not self._is_refused:
-            self.channel.serve(lambda: self._serve(command, path, version))
+            self.channel.request_parsed(partial(self._serve, command, path, version))
 
     def _serve(self, command: bytes, path: bytes, version: bytes) -> None:
         super().requestReceived(command, path, version)  # type: ignore[no-untyped-call]
         self.content = self._body = BytesIO()
+
+    def process(self) -> None:
+        """Replace `path` with the parsed one, before any rule or handler sees the request."""
+        try:
+            self.path, host = parse_target(self.path)
+        except InvalidTarget as error:
+            self.channel.refuse(Refusal.BAD_TARGET, str(error))
+            return
+        if host:  # RFC 9112, 3.2.2: it counts instead of the header
+            self.requestHeaders.setRawHeaders(b"host", [host])
+        super().process()  # type: ignore[no-untyped-call]
 
     def write(self, data: bytes) -> None:
         super().write(data)  # type: ignore[no-untyped-call]
@@ -280,7 +352,7 @@ class LimitedSite(Site):
         """Count one out that was let in."""
         raise NotImplementedError
 
-    def refused(self, channel: Any, refusal: Refusal) -> tuple[int, str, bytes]:
+    def refused(self, channel: Any, refusal: Refusal, why: str) -> tuple[int, str, bytes]:
         """Take note of a refusal. Returns the status, its phrase and the JSON body to answer with."""
         raise NotImplementedError
 
