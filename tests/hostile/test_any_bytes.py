@@ -16,8 +16,7 @@ from tests.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, i4, request, string, vector
 from tests.server.harness import Client, House, set_data
 from znoded.jute.ops import Op
-from znoded.server import pipeline
-from znoded.server.fair_scheduler import TURN_S
+from znoded.net import scheduler
 
 HONEST_ACL = vector(acl(31, b"auth", b""))
 CLIENTS = 4
@@ -102,10 +101,12 @@ class Attack:
             client.send(piece)
 
 
-@pytest.mark.parametrize("turn_s", [TURN_S, -1.0])
+@pytest.mark.parametrize("has_budget", [True, False])
 @pytest.mark.parametrize("seed", range(6))
-def test_hostile_clients_and_an_honest_one(seed: int, turn_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pipeline, "TURN_S", turn_s)  # at -1 every request but the quickest ends its client's turn
+def test_hostile_clients_and_an_honest_one(seed: int, has_budget: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    if not has_budget:  # each request is queued, and is all that its connection gets in its turn
+        monkeypatch.setattr(scheduler, "BUDGET_S", 0)
+        monkeypatch.setattr(scheduler, "QUANTUM_S", 0)
     random = Random(seed)
     house = House(**{"limits.frame_bytes": 4096, "limits.outstanding_per_connection": 20})
     honest = HonestClient(house)

@@ -5,16 +5,45 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import Client, House, create, get_children, ping, set_data
+from tests.server.harness import Client, House, create, get_children, get_data, ping, set_data
+from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
+from znoded.net.scheduler import BUDGET_S, MAX_SLICE_S
 from znoded.server import pipeline
+from znoded.server.connection import QUEUED_BYTES
+
+#: What each list, count and four-letter word takes.
+LONG_S = 0.06
+KEYS = {"limits": {"connections_per_address": 0}}
+
+
+def slowed(house: House, call):
+    def slow(*arguments):
+        house.clock.rightNow += LONG_S
+        return call(*arguments)
+
+    return slow
+
+
+def with_slow_reads(house: House) -> House:
+    started_ms = house.member.state.monotonic_ms()
+    house.member.state.monotonic_ms = lambda: started_ms + int(house.clock.seconds() * 1000)
+    senders = house.member.pipeline._senders
+    for op in Op.GET_CHILDREN, Op.GET_ALL_CHILDREN_NUMBER:
+        senders[op] = slowed(house, senders[op])
+    return house
 
 
 @pytest.fixture
-def house(monkeypatch: pytest.MonkeyPatch) -> House:
-    """Every request but the quickest takes too long here."""
-    monkeypatch.setattr(pipeline, "TURN_S", -1.0)
-    return House()
+def house() -> House:
+    return with_slow_reads(House(**KEYS))
+
+
+def fill(house: House, client: Client, children: int = 300) -> None:
+    """Make /wide a parent whose list is long."""
+    client.send(create(1, b"/wide"), *[create(1, b"/wide/%0200d" % number) for number in range(children)])
+    house.replica.commit()
+    client.replies()
 
 
 def count(xid: int) -> bytes:
@@ -26,11 +55,15 @@ def receive(client: Client, data: bytes) -> None:
     client.connection.dataReceived(data)
 
 
-def next_round(house: House) -> None:
-    """The reactor goes round once."""
-    (call,) = house.clock.getDelayedCalls()[:1]
-    house.clock.calls.remove(call)  # type: ignore[arg-type]
-    call.func(*call.args, **call.kw)
+def next_round(house: House) -> float:
+    """The reactor goes round once. Returns how long that took."""
+    began_s = house.clock.seconds()
+    for call in [call for call in house.clock.getDelayedCalls() if call.getTime() <= began_s]:
+        if call in house.clock.calls:
+            house.clock.calls.remove(call)
+            call.called = 1
+            call.func(*call.args, **call.kw)
+    return house.clock.seconds() - began_s
 
 
 def xids(client: Client) -> list[int]:
@@ -41,13 +74,12 @@ def test_one_request_of_one_client_is_served_in_each_round(house: House) -> None
     first, second = house.client(), house.client()
     receive(first, b"".join([count(xid) for xid in (1, 2, 3)]))
     receive(second, b"".join([count(xid) for xid in (4, 5)]))
-    assert (xids(first), xids(second)) == ([1], [4])
-    assert not first.connection.is_reading
+    assert (xids(first), xids(second)) == ([1], [])
     seen = []
-    for _ in range(5):
+    for _ in range(4):
         next_round(house)
-        seen += xids(first) + xids(second)
-    assert seen == [2, 5, 3]
+        seen.append(xids(first) + xids(second))
+    assert seen == [[2], [4], [3], [5]]
     assert first.connection.is_reading
     assert second.connection.is_reading
 
@@ -92,3 +124,126 @@ def test_set_watches_behind_a_write_sees_it(house: House) -> None:
     )
     house.replica.commit()
     assert client.replies() == [(1, 0), (-1, 1), (-8, 0)]
+
+
+def test_a_burst_of_lists_delays_no_turn_and_no_small_request(house: House) -> None:
+    bystander, listers = house.client(), [house.client() for _ in range(50)]
+    fill(house, bystander)
+    house.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
+    assert sum(each.connection.is_queued for each in listers) == 49
+    for _ in range(49):
+        assert next_round(house) <= MAX_SLICE_S + LONG_S
+        receive(bystander, get_data(1, b"/") + ping())
+        assert xids(bystander) == [1, -2]
+    assert all(each.replies() == [(7, 0)] for each in listers)
+
+
+def test_a_small_request_that_finds_the_budget_spent_overtakes_the_lists(house: House) -> None:
+    bystander, listers = house.client(), [house.client() for _ in range(50)]
+    fill(house, bystander)
+    for each in listers:
+        receive(each, get_children(7, b"/wide"))
+    receive(bystander, get_data(1, b"/"))
+    assert xids(bystander) == []
+    next_round(house)
+    next_round(house)
+    assert xids(bystander) == [1]
+
+
+def test_a_queued_client_gets_its_pings_answered_and_keeps_its_session(house: House) -> None:
+    listers = [house.client(timeout_ms=4000) for _ in range(200)]
+    fill(house, listers[0])
+    for each in listers:
+        receive(each, get_children(7, b"/wide"))
+    pinging, silent = listers[-2:]
+    while silent.connection.is_queued:
+        assert house.member.state.monotonic_ms() - silent.connection.live.heard_ms < 1000
+        receive(pinging, ping())
+        for _ in range(6):
+            next_round(house)
+        assert -2 in xids(pinging)
+        assert not silent.connection.live.closing
+    assert house.clock.seconds() > 8
+    assert silent.replies() == [(7, 0)]
+
+
+def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(house: House) -> None:
+    listers = [house.client(timeout_ms=4000) for _ in range(50)]
+    fill(house, listers[0])
+    for each in listers:
+        receive(each, get_children(7, b"/wide"))
+    last, sent = listers[-1], 0
+    while last.transport.producerState == "producing":
+        receive(last, get_data(8, b"/"))
+        sent += 1
+    assert len(last.connection.kept) < 2 * QUEUED_BYTES
+    while house.member.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
+        next_round(house)
+    assert xids(last) == [-2, 7] + [8] * sent
+    assert last.transport.producerState == "producing"
+
+
+def test_a_confirmation_outlasts_the_queue_and_covers_nothing_that_came_later() -> None:
+    house = with_slow_reads(FollowersHouse(**KEYS))
+    client = house.client()
+    rounds = []
+    house.member.gate.confirm = rounds.append
+    receive(client, count(1) + count(2) + ping() + ping()[:5])
+    rounds.pop()(True)
+    receive(client, ping()[5:] + count(3))
+    house.member.queue._look()
+    for _ in range(5):
+        next_round(house)
+    assert xids(client) == [1, -2, -2, 2]
+    rounds.pop()(True)
+    assert xids(client) == [3]
+
+
+def test_lists_behind_writes_are_not_all_answered_with_the_batch(house: House, monkeypatch) -> None:
+    monkeypatch.setattr(pipeline, "READS_BEHIND_WRITES", 300)
+    listers = [house.client() for _ in range(50)]
+    fill(house, listers[0])
+    for each in listers:
+        receive(each, set_data(1, b"/") + get_children(2, b"/wide") + set_data(3, b"/"))
+    began_s = house.clock.seconds()
+    with monkeypatch.context() as busy:
+        busy.setattr(house.clock, "advance", lambda _seconds: None)
+        house.replica.commit()
+    assert house.clock.seconds() - began_s <= BUDGET_S + 3 * LONG_S
+    house.clock.advance(0)
+    house.replica.commit()
+    assert all(each.replies() == [(1, 0), (2, 0), (3, 0)] for each in listers)
+
+
+def test_a_mix_of_small_reads_and_writes_is_pipelined_whole(house: House) -> None:
+    client = house.client()
+    client.send(*[set_data(1, b"/") + get_children(2, b"/") + get_data(3, b"/") for _ in range(100)])
+    assert len(house.replica.collected) == 100
+    house.replica.commit()
+    assert xids(client) == [1, 2, 3] * 100
+
+
+def test_lists_that_became_long_behind_a_write_cannot_hold_the_turn(house: House) -> None:
+    filler, greedy, modest = house.client(), house.client(), house.client()
+    filler.send(create(1, b"/wide"), *[create(1, b"/wide/%0200d" % number) for number in range(300)])
+    greedy.send(set_data(1, b"/"), *[get_children(2, b"/wide")] * 500, set_data(3, b"/"))
+    modest.send(set_data(1, b"/"), get_children(2, b"/"))
+    began_s = house.clock.seconds()
+    house.replica.commit()
+    assert house.clock.seconds() - began_s < pipeline.MAX_OVERRUN_S + 3 * LONG_S
+    assert greedy.is_closed
+    assert modest.replies() == [(1, 0), (2, 0)]
+
+
+def test_four_letter_words_share_the_budget_and_a_probe_overtakes_them(house: House, monkeypatch) -> None:
+    monkeypatch.setattr(house.member.words, "ask", slowed(house, house.member.words.ask))
+    *dumping, probing = (house.connect() for _ in range(20))
+    for each in dumping:
+        receive(each, b"dump")
+    receive(probing, b"ruok")
+    assert sum(each.is_closed for each in dumping) == 1
+    next_round(house)
+    next_round(house)
+    assert probing.transport.value() == b"imok"
+    house.clock.advance(0)
+    assert all(each.transport.value() for each in dumping)

@@ -15,7 +15,6 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.test_tls import Authority, Files, client_context
 from znoded.jute.frames import frame
-from znoded.net import handshake_queue
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
 from znoded.net.tls import ReloadingContext
 from znoded.net.tls_transport import HANDSHAKE_RECORD, TlsFactory
@@ -124,11 +123,9 @@ def test_a_tcp_health_check_and_a_good_handshake_are_not_logged(tmp_path: Path) 
     assert not events
 
 
-def test_a_queued_handshake_runs_later_unless_its_client_gave_up(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(handshake_queue, "SLICE_S", 0)
+def test_a_queued_handshake_runs_later_unless_its_client_gave_up(tmp_path: Path) -> None:
     factory = factory_in(tmp_path)
+    factory.scheduler.left_s = 0
     staying, leaving = Connection(factory), Connection(factory)
     with capturedLogs() as events:
         for connection in staying, leaving:

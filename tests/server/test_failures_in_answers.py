@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.jute.factory import request, string
-from tests.server.harness import House, set_data
+from tests.server.harness import House, ping, set_data
 from znoded.jute.ops import Op
 
 
@@ -29,13 +29,13 @@ def test_a_fault_in_somebodys_turn_does_not_stop_the_line() -> None:
     house = House()
     house.member.pipeline._senders[Op.GET_ACL] = fail
     unlucky, other = house.client(), house.client()
-    unlucky.connection.stop_reading()
-    unlucky.connection.keep(request(2, Op.GET_ACL, string(b"/")))
-    house.member.scheduler.wait(unlucky.connection)
+    house.member.queue.scheduler.left_s = 0
+    unlucky.connection.dataReceived(request(2, Op.GET_ACL, string(b"/")))
+    other.connection.dataReceived(ping())
+    assert other.connection.is_queued
     house.clock.advance(0)
-    house.member.scheduler.wait(other.connection)
-    house.clock.advance(0)
-    assert not other.connection.in_line
+    assert unlucky.is_closed
+    assert other.replies() == [(-2, 0)]
 
 
 def test_a_resumed_connection_is_not_kept_once_it_is_gone() -> None:

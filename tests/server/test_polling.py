@@ -19,7 +19,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from tests.server.harness import House
-from znoded.net import polling, time_share
+from znoded.net import polling
 from znoded.net.polling import PolledServer, SocketPoller
 from znoded.server.connection import ClientConnection
 
@@ -31,9 +31,9 @@ def is_polled(port: Port) -> bool:
 
 
 def port_of(house: House, listener: socket.socket, factory: object) -> Any:
-    return SimpleNamespace(
-        socket=listener, addressFamily=listener.family, socketType=listener.type, factory=factory, reactor=house.clock
-    )
+    port = Port(0, factory, reactor=house.clock)
+    port.socket, port.addressFamily, port.connected = listener, listener.family, True
+    return port
 
 
 def test_a_port_for_tcp_is() -> None:
@@ -138,9 +138,6 @@ def test_a_connection_that_is_gone_does_not_wait_for_the_garbage_collector() -> 
 
 
 def test_a_busy_process_accepts_and_reads_more_than_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
-    for module in polling, time_share:
-        monkeypatch.setattr(module, "time", clock)
     monkeypatch.setattr(polling, "READY_LIMIT", 10)
     house = House(**{"limits.connections_per_address": 0})
     received: list[tuple[Any, bytes]] = []
@@ -153,16 +150,15 @@ def test_a_busy_process_accepts_and_reads_more_than_one_batch(monkeypatch: pytes
         clients = [sockets.enter_context(socket.create_connection(listener.getsockname())) for _ in range(100)]
         poller._accept(port, lambda: None)
         assert len(house.member.admission) == polling.ACCEPT_LIMIT
-        clock.now_s += 0.2
-        poller._accept(port, lambda: None)
+        house.clock.advance(0)
         assert len(house.member.admission) == 100
 
         for client in clients:
             client.sendall(b"x")
-        for other_work_s, count in (0.2, 10), (0.001, 20), (0.2, 100):
-            clock.now_s += other_work_s
-            poller.doRead()
-            assert len(received) == count
+        poller.doRead()
+        assert len(received) == 10
+        house.clock.advance(0)
+        assert len(received) == 100
         for connection in house.member.admission:
             connection.abort()
         house.clock.advance(0)

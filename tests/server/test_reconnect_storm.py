@@ -13,7 +13,7 @@ from tests.server.test_cell_member import FollowersHouse
 from tests.server.test_polling import connected
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values
-from znoded.server import new_sessions, pipeline
+from znoded.server import new_sessions
 from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.server.limiter import STORM_OUTSTANDING
 from znoded.server.resumes import STORM_ATTACHES, STORM_WAITING
@@ -241,12 +241,13 @@ def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
 
 
 def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, monkeypatch):
-    monkeypatch.setattr(pipeline, "PASS_S", -1)
+    scheduler = house.member.queue.scheduler
     *restoring, pinging = (house.client() for _ in range(6))
     set_watches = request(-8, Op.SET_WATCHES, i8(house.member.state.zxid), strings(), strings(b"/later"), strings())
     received = [(client.connection, set_watches + ping()) for client in restoring] + [(pinging.connection, ping())]
     with monkeypatch.context() as busy:
-        busy.setattr(house.member.scheduler, "_go_on", lambda: None)
+        busy.setattr(scheduler, "_next_turn", lambda: None)
+        scheduler.defer(lambda: None, Op.SET_WATCHES)
         house.member.pipeline.serve(received)
         assert pinging.replies() == [(-2, 0)]
         pinging.drop()
@@ -254,12 +255,12 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, 
         reports(house)
         run(house, 1)
         assert set().union(*reports(house)) == {client.session_id for client in restoring}
-        assert not any(client.replies() for client in restoring)
-    house.member.scheduler._go_on()
+        assert all(client.replies() == [(-2, 0)] for client in restoring)
+    scheduler._next_turn()
     run(house, 0.02)
     house.client().send(create(1, b"/later"))
     house.replica.commit()
-    assert all(client.replies() == [(-8, 0), (-2, 0), (-1, 1)] for client in restoring)
+    assert all(client.replies() == [(-8, 0), (-1, 1)] for client in restoring)
 
 
 def test_addresses_are_reported_once_for_each_leader_without_a_scan_at_each_tick(house):

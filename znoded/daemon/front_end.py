@@ -38,7 +38,6 @@ from znoded.server.delivery import Delivery
 from znoded.server.drain import Drain, Drainable
 from znoded.server.expiry import SessionExpiry
 from znoded.server.expiry_log import ExpiryLog
-from znoded.server.fair_scheduler import FairScheduler
 from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake, new_mark
 from znoded.server.housekeeping import Housekeeping
@@ -51,6 +50,7 @@ from znoded.server.pipeline import Pipeline
 from znoded.server.read_coalescing import ReadCoalescer
 from znoded.server.read_gate import ReadGate
 from znoded.server.receipts import Receipts
+from znoded.server.request_queue import RequestQueue
 from znoded.server.resumes import Resumes
 from znoded.server.session_reports import report_interval_ms
 from znoded.server.state import ServerState
@@ -154,11 +154,11 @@ class FrontEnd(Generic[BackendT]):
             lambda: throttle.go_on(),
         )
         self.limiter = limiter = Limiter(state, availability, backend, self.tenancy.may_watch)
-        self.scheduler = FairScheduler(reactor)
         self.leases = leases = Leases(
             reactor, lambda: state.monotonic_ms(), backend, role.confirm_reports, self.sessions, self.admission
         )
-        self.flusher = flusher = Flusher(self.tree, self.stats, self.scheduler)
+        self.flusher = flusher = Flusher(self.tree, self.stats)
+        self.queue = RequestQueue(state, leases, reactor)
         self.expiry_log = ExpiryLog(reactor, backend, self.tree)
         self.alarms = Alarms(reactor, backend, self.tree)
         self.feed: Feed = Feed(
@@ -177,7 +177,7 @@ class FrontEnd(Generic[BackendT]):
             if backend.standalone
             else ReadGate(reactor, self._serve, backend.confirm_reads, leases.report, config.batch_delays)
         )
-        self.resumes = Resumes(state, availability, self.scheduler, leases, reactor)
+        self.resumes = Resumes(state, availability, leases, reactor)
         self.handshake = Handshake(
             state,
             availability,
@@ -207,11 +207,10 @@ class FrontEnd(Generic[BackendT]):
             limiter,
             backend,
             flusher,
-            self.scheduler,
+            self.queue,
             leases,
             self.gate,
             self.handshake,
-            self.resumes,
             answers,
             router.guard(state, throttle.admit) if router else throttle.admit,
             router is not None,

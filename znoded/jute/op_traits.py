@@ -27,11 +27,9 @@ class Trait(Flag):
     NODE_READ = auto()
     #: A read whose answer may be large, with the path in front.
     LARGE = auto()
-    #: It does not queue behind a write, but waits until that is answered. What queues behind a write is answered in one
-    #: go with it, and several slow reads would take too long. An auth must not change who asked for what is queued.
+    #: It may take long, so it waits until its session's writes are answered: what queues behind a write is answered in
+    #: one go with it. An auth must not change who asked for what is queued.
     WAITS_ALONE = auto()
-    #: Clients send it after a reconnect, and it may take long.
-    RESTORING = auto()
     #: Clients do not report its errors to the application.
     ERRORS_IGNORED = auto()
     #: It is served before a required login.
@@ -41,7 +39,7 @@ class Trait(Flag):
 _NONE = Trait(0)
 _WRITE = Trait.WRITE | Trait.TENANT_PATH
 _READ = Trait.GATED | Trait.TENANT_PATH
-_SET_WATCHES = Trait.WAITS_ALONE | Trait.RESTORING | Trait.ERRORS_IGNORED
+_SET_WATCHES = Trait.WAITS_ALONE | Trait.ERRORS_IGNORED
 
 #: For each op, the name that `cons` gives it (empty for none), and its traits.
 OPS: Mapping[Op, tuple[str, Trait]] = {
@@ -72,7 +70,7 @@ OPS: Mapping[Op, tuple[str, Trait]] = {
     Op.MULTI_READ: ("MLTR", Trait.GATED | Trait.MULTI | Trait.WAITS_ALONE),
     Op.AUTH: ("", Trait.LOGIN | Trait.WAITS_ALONE | Trait.ERRORS_IGNORED),
     Op.SET_WATCHES: ("SETW", _SET_WATCHES),
-    Op.SASL: ("", Trait.LOGIN | Trait.WAITS_ALONE | Trait.RESTORING),
+    Op.SASL: ("", Trait.LOGIN | Trait.WAITS_ALONE),
     Op.GET_EPHEMERALS: ("GETE", Trait.GATED | Trait.LARGE),
     Op.GET_ALL_CHILDREN_NUMBER: ("GETACN", _READ | Trait.WAITS_ALONE),
     Op.SET_WATCHES2: ("STW2", _SET_WATCHES),

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import select
 import socket
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, cast
@@ -27,13 +26,11 @@ from zope.interface import implementer
 from znoded.net.open_files import room_for_connections
 from znoded.net.reactor import has_epoll
 from znoded.net.reactor_types import Reactor
-from znoded.net.time_share import TimeShare
+from znoded.net.scheduler import scheduler_of
 
 RECEIVE_BYTES = 64 * 1024
 #: Sockets read before the reactor has its turn again.
 READY_LIMIT = 512
-#: If the rest of an iteration takes longer than this, one batch in each is too little for everybody's pings.
-LONG_WORK_S = 0.02
 #: Connections accepted in one batch. Of a crowd of new clients, the first are let in while the last still connect.
 ACCEPT_LIMIT = 16
 
@@ -53,10 +50,7 @@ class SocketPoller:
         self._serve = serve
         self._epoll: Any = select.epoll() if has_epoll() else None
         self._transports: dict[int, PolledServer] = {}
-        #: The listening sockets at which clients were left waiting in the last iteration.
-        self._backlogged: dict[socket.socket, TimeShare] = {}
-        #: Set if sockets were left unread in the last iteration.
-        self._unread: TimeShare | None = None
+        self._scheduler = scheduler_of(reactor)
         self._descriptors_most = room_for_connections()
 
     def start(self) -> None:
@@ -80,22 +74,19 @@ class SocketPoller:
             cast(Any, port).doRead = partial(self._accept, port, port.doRead)
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
-        """Accept one batch; if that was too little the last time, as many as fit into a share of the time.
+        """Accept one batch now, and more as queued work.
 
         Otherwise a busy process, whose iterations are long, would take minutes to accept the clients of a dead one.
         """
-        share = self._backlogged.pop(port.socket, None)
-        deadline_s = share.deadline_s() if share else 0.0
-        while self._accept_batch(port, accept_by_twisted):
-            if time.monotonic() >= deadline_s:
-                self._backlogged[port.socket] = TimeShare(0.0)
-                return
+        self._scheduler.repeat(partial(self._accept_batch, port, accept_by_twisted), port)
 
     def _accept_batch(self, port: Port, accept_by_twisted: Callable[[], None]) -> bool:
         """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once.
 
         Returns whether more may wait and there are descriptors for them: refused ones are closed only later.
         """
+        if not port.connected or port.disconnecting:
+            return False
         # Not `socket.accept`: it makes enums of family and type for each client, which adds half of the kernel's time.
         accept, family, kind = cast(Any, port.socket)._accept, port.addressFamily, port.socketType
         clients: list[tuple[socket.SocketType, Any]] = []
@@ -158,18 +149,15 @@ class SocketPoller:
         return int(self._epoll.fileno())
 
     def doRead(self) -> None:
-        """Read the sockets that are ready: one batch, or more if some were left waiting behind long other work."""
-        share, self._unread = self._unread, None
-        deadline_s = share.deadline_s() if share and share.waited_s > LONG_WORK_S else 0.0
+        """Read one batch of the sockets that are ready now, and more as queued work."""
+        self._scheduler.repeat(self._read_batch, self)
+
+    def _read_batch(self) -> bool:
+        """Returns whether more may be ready."""
+        ready = [] if self._epoll.closed else self._epoll.poll(0, READY_LIMIT)
         transports = self._transports
-        while True:
-            ready = self._epoll.poll(0, READY_LIMIT)
-            self._receive([transports[descriptor] for descriptor, _ in ready])
-            if len(ready) < READY_LIMIT:
-                return
-            if time.monotonic() >= deadline_s:
-                self._unread = TimeShare(0.0)
-                return
+        self._receive([transports[descriptor] for descriptor, _ in ready])
+        return len(ready) == READY_LIMIT
 
     def _receive(self, transports: Sequence[PolledServer]) -> None:
         """Receive from all of these, then serve all that came.

@@ -13,10 +13,10 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
 
-from znoded.net.handshake_queue import HandshakeQueue
 from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduler import scheduler_of
 from znoded.net.tls import explained
 
 LENGTH_BYTES = 4
@@ -36,7 +36,7 @@ class TlsTransport(TLSMemoryBIOProtocol):
     factory: TlsFactory
     _has_received = False
     _sent_proxy_header = False
-    #: What the client sent while its handshake waits in the factory's queue.
+    #: What the client sent while its handshake waits for its turn.
     _hello: bytes | None = None
 
     def dataReceived(self, data: bytes) -> None:
@@ -52,7 +52,7 @@ class TlsTransport(TLSMemoryBIOProtocol):
             transport.loseConnection()
         else:
             self._hello = data
-            self.factory.handshakes.run(self._begin_handshake)
+            self.factory.scheduler.run(self._begin_handshake, "TLS handshakes")
 
     def _begin_handshake(self) -> None:
         """Answer the client's hello, which is the costly step. Nothing is done for a client that gave up meanwhile."""
@@ -182,7 +182,7 @@ class TlsFactory(TLSMemoryBIOFactory):
         self.protocol = FramedTlsTransport if framed else TlsTransport
         self.reactor, self.answer_plain = reactor, answer_plain
         self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
-        self.handshakes = HandshakeQueue(reactor)
+        self.scheduler = scheduler_of(reactor)
         #: With their timeouts, oldest first.
         self.silent: dict[Undecided, Any] = {}
         self._accepts_plain = accepts_plain

@@ -53,6 +53,8 @@ OUTPUT_SLICE_BYTES = 256 * 1024
 SMALL_OUTPUT_BYTES = 4096
 #: A client that reads may fall this many times `limits.queued_bytes_per_connection` behind.
 BURST_FACTOR = 16
+#: A connection that waits for a later turn is read, for its pings, until it keeps this much. Thousands may wait.
+QUEUED_BYTES = 16 * 1024
 #: What is kept waits for the read gate, and no number of bytes ends that.
 UNTIL_CONFIRMED = sys.maxsize
 
@@ -154,7 +156,7 @@ class ClientConnection(Protocol):
     __slots__ = (
         "prepaid", "prepaid_at",
         "_burst_bytes", "_need_bytes", "_reading_until_ms", "_sender", "_skip_bytes", "_skip_xid", "accepted_ms",
-        "answered_sequence", "attach", "host", "identities", "identities_record", "in_line", "is_read_only",
+        "answered_sequence", "attach", "host", "identities", "identities_record", "is_queued", "is_read_only",
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
@@ -194,7 +196,7 @@ class ClientConnection(Protocol):
         #: Tokens that it has waited for and not used yet, and the bucket of a tenant's rate that they are from.
         self.prepaid = 0
         self.prepaid_at: object = None
-        self.in_line = False  # its requests took long, and others have their turn
+        self.is_queued = False  # what it keeps waits for a later reactor turn
         #: Frames to send at the next flush.
         self.out: list[bytes] = []
         self.out_bytes = 0
@@ -349,7 +351,7 @@ class ClientConnection(Protocol):
 
     @property
     def waits_at_gate(self) -> bool:
-        """Whether what is kept is whole requests, which the read gate or a tenant's rate holds."""
+        """Whether what is kept is whole requests, which the read gate, a tenant's rate or the queue holds."""
         return self.kept is not None and self._need_bytes == UNTIL_CONFIRMED
 
     def skip(self, size_bytes: int, xid: int) -> None:
@@ -377,9 +379,9 @@ class ClientConnection(Protocol):
 
     def is_stalled(self) -> bool:
         """Whether nothing more may be read from this client for now."""
-        if self.state is OPENING or self._sender.blocked or self.in_line or self.waits_for_writes:
+        if self.state is OPENING or self._sender.blocked or self.waits_for_writes:
             return True
-        if self.kept is not None and self.waits_at_gate and not self._may_keep_more:
+        if self.kept is not None and self.waits_at_gate and not self.may_keep_more:
             return True
         if not self.pending:
             return False  # without a write of its own under way nothing would tell it to go on
@@ -396,17 +398,18 @@ class ClientConnection(Protocol):
         hears_on = self._sender.blocked and not self._skip_bytes
         if hears_on and self.kept is None:
             self.keep(b"")
-        self._receive(hears_on and self._may_keep_more)
+        self._receive(hears_on and self.may_keep_more)
 
     def hear(self, data: bytes) -> None:
         """Keep what came while nothing is served, as long as it is not too much."""
         assert self.kept is not None
         self.kept += data
-        self._receive(self._sender.blocked and self._may_keep_more)  # TLS may bring more of what it had already
+        self._receive(self._sender.blocked and self.may_keep_more)  # TLS may bring more of what it had already
 
     @property
-    def _may_keep_more(self) -> bool:
-        return len(self.kept or b"") <= self.server.pipeline.kept_bytes_limit
+    def may_keep_more(self) -> bool:
+        """Whether it may be read while nothing of it is served."""
+        return len(self.kept or b"") <= (QUEUED_BYTES if self.is_queued else self.server.pipeline.kept_bytes_limit)
 
     def _receive(self, on: bool) -> None:
         transport: Any = self.transport

@@ -7,7 +7,6 @@ import time
 from twisted.logger import Logger
 
 from znoded.server.connection import ClientConnection
-from znoded.server.fair_scheduler import FairScheduler
 from znoded.status.stats import ServerStats
 from znoded.tree.tree import Tree
 
@@ -17,10 +16,9 @@ log = Logger()
 class Flusher:
     """Collects the connections that have something to send."""
 
-    def __init__(self, tree: Tree, stats: ServerStats, scheduler: FairScheduler) -> None:
+    def __init__(self, tree: Tree, stats: ServerStats) -> None:
         self._tree = tree
         self._stats = stats
-        self._scheduler = scheduler
         #: Those whose `touched` is set.
         self.to_flush: list[ClientConnection] = []
         #: By session, the connections whose clients were too slow to be told all that their last write let be answered.
@@ -44,9 +42,8 @@ class Flusher:
         self._count_answers(touched)
         for connection in touched:
             connection.touched = False
-            if not connection.pending and connection.waits_for_writes:
+            if not connection.pending:
                 connection.waits_for_writes = False
-                self._scheduler.wait(connection)
             try:
                 if connection.out:  # seldom, which saves a call for each
                     connection.flush()

@@ -17,6 +17,7 @@ from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
 from znoded.net.proxy_header import may_be_header
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduler import scheduler_of
 from znoded.net.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
@@ -116,6 +117,7 @@ class Handshake:
         self._open_session = open_session
         self._confirm_upstream = confirm_upstream
         self._words = words
+        self._scheduler = scheduler_of(reactor)
         self.new_sessions = NewSessions(state, availability, limiter, reactor, self._open)
         #: Whose connections they are, in each attach. A worker uses the number of its parent.
         self._number, self._mark = number, mark
@@ -138,16 +140,15 @@ class Handshake:
         if len(data) < 4:
             connection.keep(data, 4)
             return b""
-        words = self._words()
         word = data[:4]
-        if words.is_word(word):
+        if self._words().is_word(word):
             self._received(connection)
             connection.is_reading = False  # nothing more is, and `stat` and `cons` show it
             connection.state = OPENING
             if answer := self.answer_probe(data):
                 self._answer_word(connection, answer)
             else:
-                words.ask(word, data[4:], partial(self._answer_word, connection))
+                self._scheduler.run(partial(self._ask_word, connection, data), word)
             connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
             return b""
         (length,) = INT.unpack(word)
@@ -176,6 +177,10 @@ class Handshake:
     def answer_probe(self, first_bytes: bytes) -> bytes:
         """Empty unless a member of this cluster asks whose port this is."""
         return answer_to(first_bytes, lambda: self._backend.cluster_id)
+
+    def _ask_word(self, connection: ClientConnection, data: bytes) -> None:
+        if not connection.has_ended:
+            self._words().ask(data[:4], data[4:], partial(self._answer_word, connection))
 
     def _answer_word(self, connection: ClientConnection, answer: bytes) -> None:
         if not connection.has_ended:

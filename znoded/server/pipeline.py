@@ -2,7 +2,8 @@
 
 One pass over what a readable event brought: reads are answered at once, writes go to the log, and what stands behind a
 write of the same session waits for it, so that each session's requests take effect and are answered in the order they
-were sent. An answer that has to wait is kept as the function that will make it.
+were sent. An answer that has to wait is kept as the function that will make it. What the reactor turn has no time for
+is queued for a later one.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ from __future__ import annotations
 import struct
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 
 from twisted.logger import Logger
 
@@ -26,15 +28,14 @@ from znoded.server.answers import Answer, Answers
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
-from znoded.server.fair_scheduler import TURN_S, FairScheduler
 from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
 from znoded.server.leases import Leases
 from znoded.server.limiter import Limiter
 from znoded.server.read_gate import HELD_BYTES_LIMIT, ReadGate
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
+from znoded.server.request_queue import RequestQueue
 from znoded.server.request_rules import GRANTED_ONCE, HELD, Admit
-from znoded.server.resumes import Resumes
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
@@ -68,11 +69,21 @@ NOTHING: frozenset[int] = frozenset()
 NOT_READ_ONLY = CHANGES | {SYNC}
 
 WAITS_ALONE = ops_with(Trait.WAITS_ALONE)
-#: What clients send after a reconnect, and may take long. A pass that has taken `PASS_S` leaves them for later.
-RESTORING = ops_with(Trait.RESTORING)
-PASS_S = 0.02
 #: Reads whose answers may be large, with the path in front.
 LARGE_READS = ops_with(Trait.LARGE)
+#: Those of them that are made entry by entry, and the size of an answer from which that counts as long.
+LISTS = LARGE_READS - NODE_READS
+LONG_LIST_BYTES = 8 * 1024
+MAY_BE_LONG = WAITS_ALONE | LISTS
+#: A connection with more to be served than this does not wait in the same lane as those with little.
+BULK_BYTES = 2048
+#: About so many reads of all connections may queue behind writes, to be answered while a batch is applied.
+READS_BEHIND_WRITES = 20_000
+#: So much of an answer takes as long as one small read.
+LIST_BYTES_PER_READ = 512
+DATA_BYTES_PER_READ = 4096
+#: A turn that is so far over its budget answers no list that has grown much while it was queued behind a write.
+MAX_OVERRUN_S = 0.25
 
 #: What a place in a connection's queue holds: sends the answer to a request of this xid and record.
 Send = Callable[[ClientConnection, int, bytes], None]
@@ -88,11 +99,10 @@ class Pipeline:
         limiter: Limiter,
         backend: Backend,
         flusher: Flusher,
-        scheduler: FairScheduler,
+        queue: RequestQueue,
         leases: Leases,
         gate: ReadGate | None,
         handshake: Handshake,
-        resumes: Resumes,
         answers: Answers,
         admit: Admit,
         is_guarded: bool,
@@ -103,11 +113,11 @@ class Pipeline:
         self._limiter = limiter
         self._backend = backend
         self._flusher = flusher
-        self._scheduler = scheduler
+        self._queue = queue
+        self._scheduler = queue.scheduler
         self._leases = leases
         self._gate = gate
         self._handshake = handshake
-        self._resumes = resumes
         self._tree = state.tree
         self._stats = state.stats
         self._other_reads = 0  # answered in this pass, and not on the fast path
@@ -126,13 +136,20 @@ class Pipeline:
     # ---- the way in
 
     def serve(
-        self, received: Sequence[tuple[ClientConnection, bytes]], confirmed: bool = False, held_s: float = 0.0
+        self,
+        received: Sequence[tuple[ClientConnection, bytes]],
+        confirmed: bool = False,
+        held_s: float = 0.0,
+        turn: Hashable = None,
     ) -> None:
         """Serve what each of these connections received; their answers are sent together, at the end.
 
         `confirmed`: all that was committed when it was received is applied here. Else it was received just now.
-        `held_s`: how long it waited for that confirmation.
+        `held_s`: how long it waited for that confirmation, and in the queue.
+        `turn`: the lane of the queue in which it has waited.
         """
+        clock = self._scheduler.clock
+        ends_s = clock() + self._scheduler.left_s
         started = time.monotonic()
         heard_ms = int(started * 1000)
         self._leases.enforce()
@@ -183,13 +200,25 @@ class Pipeline:
                 position = requests = answered = made_bytes = 0
                 head_prefix = lane_op = None
                 may_stall = False
-                turn_began = 0.0  # when the first request was served that can take long
+                is_late = clock() >= ends_s
                 end = len(data)
                 while end - position >= 12:
                     length, xid, op = unpack(data, position)
                     frame_end = position + 4 + length
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
                         break
+                    # What is not confirmed yet goes to the gate first, or it would wait twice.
+                    if (is_late or op in MAY_BE_LONG or (pending and op in GATED)) and (
+                        op not in gated or (connection.is_serializable and op != SYNC)
+                    ):
+                        if pending and self._waits_for_writes(connection, op, data, position, frame_end):
+                            connection.waits_for_writes = True
+                            break
+                        lane = self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn)
+                        if lane is not None:
+                            self._queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
+                            position, may_stall = end, True
+                            break
                     if has_rules and node_reads:
                         if (
                             op == lane_op
@@ -199,7 +228,7 @@ class Pipeline:
                         ):
                             lane_bucket.level -= 1
                             lane_bucket.served += 1
-                        elif (op not in gated or connection.is_serializable) and not (pending and op in WAITS_ALONE):
+                        elif op not in gated or connection.is_serializable:
                             # The others wait below, and are charged when they come by again.
                             verdict, lane_op, lane_prefix, lane_bucket = admit(
                                 tenants, connection, op, data, position, frame_end
@@ -253,9 +282,6 @@ class Pipeline:
                             live.heard_ms = heard_ms  # heard, although it is not served yet
                             note_heard(live.session_id)
                         break
-                    if pending and op in WAITS_ALONE:
-                        connection.waits_for_writes = True
-                        break
                     requests += 1
                     if op in node_reads and not pending and length > PATH_READ_BYTES and verdict:
                         # getData and exists of a node that anyone may read: a look into the dictionary and a join.
@@ -280,29 +306,23 @@ class Pipeline:
                         connection.put(pack(REPLY_HEADER_BYTES, PING_XID, zxid, 0))
                         position = frame_end
                     if position != frame_end:
-                        if op in RESTORING and len(received) > 1 and time.monotonic() - started > PASS_S:
-                            requests -= 1
-                            self._resumes.defer(connection)
-                            break
                         if commands:
                             propose(commands)
                             commands = []
                         record = data[position + 12 : frame_end]
                         position = frame_end
                         may_stall = True
-                        turn_began = turn_began or time.monotonic()
                         self._answer(connection, xid, op, record)
                         if not node_reads and connection.is_logged_in:
                             writes, node_reads = connection.writes, NODE_READS
                         pending = connection.pending
-                        if connection.state is OPEN and time.monotonic() - turn_began > TURN_S:
-                            self._scheduler.wait(connection)
                     connection.out_bytes += made_bytes
                     made_bytes = 0
                     if connection.out_bytes > OUTPUT_SLICE_BYTES:
                         connection.flush()
                     if connection.state is not OPEN or connection.is_stalled():
                         break
+                    is_late = clock() >= ends_s
                 if requests:
                     all_requests += requests
                     connection.out_bytes += made_bytes
@@ -318,7 +338,7 @@ class Pipeline:
                         commands = []
                     self._keep_rest(connection, data[position:])
                 if connection.out or may_stall or position != end:
-                    to_settle.append((connection, answered, answered == requests and position == end))
+                    to_settle.append((connection, answered, answered == requests and position == end and not may_stall))
             except Exception:
                 log.failure("internal error while serving a client; closing its connection")
                 connection.abort()
@@ -329,6 +349,38 @@ class Pipeline:
             gate.ask()
         if to_settle:
             self._settle(to_settle, started, held_s)
+        self._scheduler.spent(ends_s)
+
+    def _lane_to_wait_in(
+        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
+    ) -> Hashable:
+        """None if the request in `data[start:end]` is served now. A long one also waits for those of its kind."""
+        if connection.is_own:
+            return None  # it is part of an HTTP request, which has had its turn
+        has_turn = turn is not None and not start
+        if op in WAITS_ALONE or (
+            op in LISTS and self._answer_bytes(connection, op, data[start + 12 : end]) > LONG_LIST_BYTES
+        ):
+            must_wait = is_late or self._scheduler.is_waiting(op)
+            return op if must_wait and not (has_turn and turn == op) else None
+        if has_turn or not is_late:
+            return None
+        return "bulk" if len(data) - start > BULK_BYTES else "small"
+
+    def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
+        """Whether a request must not queue behind its session's writes, where no budget could defer it.
+
+        Of `READS_BEHIND_WRITES`, each connection has the share that it has of the outstanding writes.
+        """
+        if op not in GATED or op in WAITS_ALONE or op in connection.writes:
+            return op in WAITS_ALONE
+        own_writes = max(connection.sequence - connection.answered_sequence, 1)
+        reads = len(connection.waiting()) - own_writes + 1
+        if op in LISTS:
+            reads *= 1 + self._answer_bytes(connection, op, data[start + 12 : end]) // LIST_BYTES_PER_READ
+        elif op in LARGE_READS:
+            reads *= 1 + len(self._tree.nodes.get(data[start + 16 : end - 1], b"")) // DATA_BYTES_PER_READ
+        return reads * self._backend.outstanding > READS_BEHIND_WRITES * own_writes
 
     def _try_watch(self, connection: ClientConnection, path: bytes) -> bool:
         """Set the watch of a read on the fast path. False, and nothing done, if `Answers` might refuse it."""
@@ -349,7 +401,7 @@ class Pipeline:
             if connection.waits_at_gate and connection.live is not None:
                 # It may wait for longer than its timeout.
                 self._state.sessions.touch(connection.live, self._state.monotonic_ms())
-            if not data and len(connection.kept or b"") > self.kept_bytes_limit:
+            if not data and not connection.may_keep_more:
                 connection.stop_reading()
         if connection.state is NEW and data:
             data = self._handshake.consume(connection, data)
@@ -433,6 +485,8 @@ class Pipeline:
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
                 answer_bytes = self._answer_bytes(connection, op, record)
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
+                if op in LISTS and connection.pending:
+                    send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_LIST_BYTES)
             self._in_turn(connection, PING_XID if op == Op.PING else xid, send, record)
         elif op == Op.AUTH:
             self._auth(connection, xid, record)
@@ -453,12 +507,23 @@ class Pipeline:
             # lone check).
             self._in_turn(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
 
+    def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
+        """It cannot wait for a later turn, because it must not see its session's next write."""
+        scheduler = self._scheduler
+        if scheduler.left_s < -MAX_OVERRUN_S and self._answer_bytes(connection, op, record) > max_bytes:
+            self._limiter.cut_off(connection, "server overloaded by large lists that were pipelined behind writes")
+            return
+        ends_s = scheduler.clock() + scheduler.left_s
+        self._senders[op](connection, xid, record)
+        scheduler.spent(ends_s)
+
     def _answer_bytes(self, connection: ClientConnection, op: int, record: bytes) -> int:
         """About how much a read of a path is answered with, as things are."""
         tree = self._tree
         if op == Op.GET_EPHEMERALS:
             session = tree.sessions.get(connection.session_id)
-            return sum(INT.size + len(path) for path in session.ephemerals or ()) if session else 0
+            paths = (session.ephemerals if session else None) or ()
+            return len(paths) * (INT.size + len(next(iter(paths), b"")))
         if op == Op.GET_ACL:
             return size_bytes(tree.acls.get(record[INT.size :], ()))
         path = record[INT.size : -1] or b"/"

@@ -14,7 +14,6 @@ from twisted.logger import Logger
 from znoded.net.reactor_types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection
-from znoded.server.fair_scheduler import FairScheduler
 from znoded.server.leases import Leases
 from znoded.server.session_reports import report_interval_ms
 from znoded.server.sessions import LiveSession
@@ -36,17 +35,13 @@ log = Logger()
 class Resumes:
     """The resumes of one front end. Keeps `Availability.has_storm` up to date."""
 
-    def __init__(
-        self, state: ServerState, availability: Availability, scheduler: FairScheduler, leases: Leases, reactor: Reactor
-    ) -> None:
+    def __init__(self, state: ServerState, availability: Availability, leases: Leases, reactor: Reactor) -> None:
         self._state = state
         self._availability = availability
-        self._scheduler = scheduler
         self._leases = leases
         self._reactor = reactor
         #: Those that showed their session's password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
-        self._deferred: list[ClientConnection] = []
         self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
         self._is_sending = self._is_looking = False
         self._window_ends_s = self._storm_ends_s = 0.0
@@ -73,14 +68,6 @@ class Resumes:
         """As `confirm(then)`, with one call for all connect requests of a reactor iteration."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
-
-    def defer(self, connection: ClientConnection) -> None:
-        """Serve a request that restores a session's watches or login in a later iteration: pings go first."""
-        self._scheduler.wait(connection)
-        self._deferred.append(connection)
-        if connection.live is not None:
-            self._state.sessions.touch(connection.live, self._state.monotonic_ms())
-        self._look_later()
 
     def attached(self, session_id: int) -> None:
         """An attach was applied, wherever its client is. One client that reconnects in a loop is no storm."""
@@ -124,17 +111,15 @@ class Resumes:
     def _look(self) -> None:
         """A client that waits for this process sends no ping, or none is read. The wait must not cost its session."""
         self._is_looking = False
-        self._deferred = [connection for connection in self._deferred if connection.in_line]
-        heard = [live for connection, live in self._waiting.items() if not connection.has_ended]
-        heard += [each.live for each in self._deferred if each.live is not None and not each.has_ended]
         now_ms = self._state.monotonic_ms()
-        for live in heard:
-            self._state.sessions.touch(live, now_ms)
+        for connection, live in self._waiting.items():
+            if not connection.has_ended:
+                self._state.sessions.touch(live, now_ms)
         if len(self._waiting) >= STORM_WAITING:
             self._storm()
         elif self._reactor.seconds() >= self._storm_ends_s:
             self._availability.has_storm = False
-        if self._waiting or self._deferred or self._availability.has_storm:
+        if self._waiting or self._availability.has_storm:
             self._look_later()
 
 

@@ -1,25 +1,22 @@
 """Tenants' rates on the ZooKeeper protocol, which has no error for "later": a request over the rate waits.
 
-Whatever its connection sends behind it waits too, since a session's requests keep their order. Pings do not: clients
-match their replies by a fixed xid, so they are taken out of the queue and answered at once.
+Whatever its connection sends behind it waits too, since a session's requests keep their order. Pings do not.
 """
 
 from __future__ import annotations
 
-import struct
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from znoded.access.rates import Bucket
-from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiReadRequest, MultiRequest
 from znoded.jute.op_traits import Trait, ops_with
-from znoded.jute.ops import PING_XID, Op
+from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, WRITES, ClientConnection
+from znoded.server.held import HeldPings
 from znoded.server.leases import Leases
-from znoded.server.replies import reply_frame
 from znoded.server.request_rules import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, UNLIMITED, Verdict
 from znoded.server.state import ServerState
 from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged
@@ -34,20 +31,17 @@ KEEP_ALIVE_MS = 250
 #: The ops whose record starts with a path, and the right without which they do not count for its tenant.
 _PERMS = {op: WRITE if op in WRITES else READ for op in ops_with(Trait.TENANT_PATH)}
 _MULTIS = ops_with(Trait.MULTI)
-_PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 _unpack_int = INT.unpack_from
 
 
 @dataclass(slots=True)
 class _Held:
-    """A connection that waits for `count` tokens. Offsets are into what it keeps."""
+    """A connection that waits for `count` tokens."""
 
     connection: ClientConnection
     ticket: float
     count: int
-    #: Where the frames begin that were not walked yet, and where the search for a ping goes on.
-    walked: int = 0
-    searched: int = 0
+    pings: HeldPings
 
 
 class Throttle:
@@ -136,7 +130,7 @@ class Throttle:
         now_ms = self._state.monotonic_ms()
         connection.keep(data, UNTIL_CONFIRMED)
         bucket.throttled += count
-        held = _Held(connection, bucket.reserve(count), count)
+        held = _Held(connection, bucket.reserve(count), count, HeldPings(connection))
         self._queues.setdefault((usage, bucket), deque()).append(held)
         self._tenancy.activate(usage)
         if connection.live is not None:
@@ -172,37 +166,5 @@ class Throttle:
 
     def _keep_alive(self, held: _Held, now_ms: int, is_due: bool) -> None:
         connection = held.connection
-        pings = _take_pings(held)
-        if not pings and is_due and not connection.is_reading and not connection.is_blocked:
-            pings = 1
-        if pings:
-            if connection.live is not None:
-                self._state.sessions.touch(connection.live, now_ms)
-            for _ in range(pings):
-                connection.put(reply_frame(PING_XID, self._state.zxid, ErrorCode.OK))
-            connection.flush()
-            connection.go_on()
-
-
-def _take_pings(held: _Held) -> int:
-    """Remove the pings from a connection's queue and count them. Frames are walked only up to what looks like one."""
-    kept = held.connection.kept
-    assert kept is not None
-    last = kept.rfind(_PING, held.searched)
-    pings, position = 0, held.walked
-    parts: list[bytearray] = []
-    part_start = position
-    while position <= last:
-        (length,) = _unpack_int(kept, position)
-        if length < 0:
-            break  # the pipeline closes the connection when it gets here
-        if kept.startswith(_PING, position):
-            pings += 1
-            parts.append(kept[part_start:position])
-            part_start = position + len(_PING)
-        position += INT.size + length
-    if pings:
-        kept[held.walked : part_start] = b"".join(parts)
-    held.walked = position - pings * len(_PING)
-    held.searched = max(held.walked, len(kept) - len(_PING) + 1)
-    return pings
+        if held.pings.answer(self._state.zxid, is_due) and connection.live is not None:
+            self._state.sessions.touch(connection.live, now_ms)

@@ -7,7 +7,6 @@ other server of the same user share the port, and does not work for Unix sockets
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
@@ -19,7 +18,7 @@ from znoded.net.mailbox import SOCKETS_MOST
 from znoded.net.open_files import room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor_types import Reactor
-from znoded.net.time_share import TimeShare
+from znoded.net.scheduler import scheduler_of
 from znoded.proxy.workers.child import Child
 from znoded.server.listeners import Ports
 
@@ -37,7 +36,6 @@ class Dispatcher(Ports):
         self._may_accept = may_accept
         self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
         self._paused: list[Port] = []
-        self._backlogged: dict[str, TimeShare] = {}
         self._watched: set[Child] = set()
         self._descriptors_most = room_for_connections()
         #: As `Child.load`. If it were more current than those, the parent would get all short-lived connections.
@@ -59,20 +57,17 @@ class Dispatcher(Ports):
                     port.startReading()
 
     def _accept(self, label: str, port: Port, accept_here: Callable[[], None]) -> None:
-        """One batch; if that was too little the last time, as many as fit into a share of the time."""
-        if not self._may_accept():
-            port.stopReading()
-            self._paused.append(port)
-            return
-        share = self._backlogged.pop(label, None)
-        deadline_s = share.deadline_s() if share else 0.0
-        while self._accept_batch(label, port, accept_here):
-            if time.monotonic() >= deadline_s:
-                self._backlogged[label] = TimeShare(0.0)
-                return
+        """Accept one batch now, and more as queued work."""
+        scheduler_of(self._reactor).repeat(partial(self._accept_batch, label, port, accept_here), (self, port))
 
     def _accept_batch(self, label: str, port: Port, accept_here: Callable[[], None]) -> bool:
         """Returns whether more may wait and there are descriptors for them: refused ones are closed only later."""
+        if not port.connected or port.disconnecting:
+            return False
+        if not self._may_accept():
+            port.stopReading()
+            self._paused.append(port)
+            return False
         if not self._takers():
             accept_here()
             return False

@@ -1,0 +1,85 @@
+"""Connections whose requests wait for a later reactor turn. The wait must cost no client its connection or session."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass
+from functools import partial
+
+from znoded.net.reactor_types import Reactor
+from znoded.net.scheduler import scheduler_of
+from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
+from znoded.server.held import HeldPings
+from znoded.server.leases import Leases
+from znoded.server.session_reports import report_interval_ms
+from znoded.server.state import ServerState
+
+#: Between two looks for pings, at most.
+LOOK_S = 0.25
+
+#: As `Pipeline.serve`.
+Serve = Callable[[Received, bool, float, Hashable], None]
+
+
+@dataclass(slots=True)
+class _Queued:
+    #: Its mark is the end of what is confirmed.
+    pings: HeldPings
+    #: When its client was last sent anything, as far as the queue knows.
+    answered_ms: int
+
+
+class RequestQueue:
+    """The part of the scheduler's queue that is connections of one front end."""
+
+    def __init__(self, state: ServerState, leases: Leases, reactor: Reactor) -> None:
+        self.scheduler = scheduler_of(reactor)
+        self._state = state
+        self._leases = leases
+        self._reactor = reactor
+        self._queued: dict[ClientConnection, _Queued] = {}
+        self._is_looking = False
+
+    def hold(
+        self, serve: Serve, lane: Hashable, connection: ClientConnection, data: bytes, confirmed: bool, held_s: float
+    ) -> None:
+        """Have `data`, and what the connection sends behind it, served in its turn. A confirmation stays valid."""
+        now_ms = self._state.monotonic_ms()
+        connection.keep(data, UNTIL_CONFIRMED)
+        connection.is_queued = True
+        if connection.live is not None:
+            self._state.sessions.touch(connection.live, now_ms)
+        self._queued[connection] = _Queued(HeldPings(connection, len(data) if confirmed else 0), now_ms)
+        since_s = self._reactor.seconds() - held_s
+        self.scheduler.defer(partial(self._release, serve, lane, connection, since_s), lane)
+        self._look_later()
+
+    def _release(self, serve: Serve, lane: Hashable, connection: ClientConnection, since_s: float) -> None:
+        confirmed_bytes = self._queued.pop(connection).pings.mark
+        connection.is_queued = False
+        if connection.state is not OPEN:
+            return
+        kept = connection.take_kept()
+        size_bytes = confirmed_bytes or len(kept)
+        serve([(connection, kept[:size_bytes])], confirmed_bytes > 0, self._reactor.seconds() - since_s, lane)
+        connection.serve_behind(kept[size_bytes:])
+
+    def _look_later(self) -> None:
+        if not self._is_looking:
+            self._is_looking = True
+            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
+
+    def _look(self) -> None:
+        self._is_looking = False
+        self._leases.enforce()
+        state = self._state
+        now_ms = state.monotonic_ms()
+        for connection, queued in list(self._queued.items()):
+            live = connection.live
+            if connection.state is not OPEN or live is None or live.closing:
+                continue
+            state.sessions.touch(live, now_ms)
+            if queued.pings.answer(state.zxid, now_ms - queued.answered_ms >= live.timeout_ms // 3):
+                queued.answered_ms = now_ms
+        if self._queued:
+            self._look_later()
