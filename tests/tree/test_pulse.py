@@ -1,4 +1,4 @@
-"""Long loops call the pulse, and the shortcut for long paths finds the same quota."""
+"""Long loops call the pulse, and a long path finds the same quota."""
 
 import pytest
 
@@ -18,6 +18,7 @@ def test_paced_gives_every_item(count, pulses):
 def test_the_deepest_quota_does_not_depend_on_the_length_of_the_path(depth):
     tree = Tree()
     tail = b"/d" * depth
-    tree.quotas = dict.fromkeys((b"/a", b"/a/b", b"/zookeeper", b"/e" + tail), quota.HardLimits())
+    for top in b"/a", b"/a/b", b"/zookeeper", b"/e" + tail:
+        quota.put(tree, top, quota.HardLimits())
     found = [quota._deepest(tree, top + tail) for top in (b"/a/b", b"/a/bc", b"/ab", b"/zookeeper", b"/e")]
     assert found == [b"/a/b", b"/a", None, None, b"/e" + tail]

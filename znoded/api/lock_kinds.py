@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from znoded.tree.lock_delay import KEPT, is_shared
+from znoded.tree.contenders import is_shared
+from znoded.tree.lock_delay import KEPT
 
 #: The first pattern that fits the end of a name decides. Each is followed by the sequence number.
 _RECIPES = tuple(

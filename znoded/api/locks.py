@@ -20,8 +20,8 @@ from znoded.api.queues import Contender, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.tree.acl import READ, Identities, allowed
+from znoded.tree.contenders import is_shared
 from znoded.tree.history.segment import Unreadable
-from znoded.tree.lock_delay import is_shared
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest

@@ -45,7 +45,7 @@ def missed_arrivals(
     if not arrived:
         return []
     tops = {path for path in recursive if tenant_of(path) in arrived}
-    for above in filter(is_above_tenants, recursive):
+    for above in set(filter(is_above_tenants, recursive)):
         tops.update(root for name in arrived for root in roots_of(name) if root.startswith(above))
     paths = dict.fromkeys(_subtrees(tree, tops))
     paths |= dict.fromkeys(path for path in persistent if tenant_of(path) in arrived and path in tree.nodes)

@@ -16,6 +16,7 @@ from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identity
 from znoded.tree.moves.state import tenant_of
+from znoded.tree.paths import nearest
 from znoded.tree.pulse import paced
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, last_zxid_of, mzxid_of, pzxid_of
@@ -62,21 +63,8 @@ class TreeAsSeen:
     def may_read(self, path: bytes) -> bool:
         """Whether the node may be read; of one that is gone, whether what is left of its ancestors may."""
         self._tree.pulse()
-        acl = self._tree.acls.get(self._nearest(path))
+        acl = self._tree.acls.get(nearest(path, self._tree.nodes))
         return self._tree.may_read(path, acl, self._identities)
-
-    def _nearest(self, path: bytes) -> bytes:
-        """The node itself, or its deepest ancestor that is there."""
-        nodes = self._tree.nodes
-        if path in nodes:
-            return path
-        # From the top, so that a long path that some client made up is not looked at to its end.
-        nearest = b"/"
-        end = path.find(b"/", 1)
-        while end > 0 and path[:end] in nodes:
-            nearest = path[:end]
-            end = path.find(b"/", end + 1)
-        return nearest
 
 
 def _is_hidden(tree: Tree, path: bytes) -> bool:

@@ -7,7 +7,7 @@ import hashlib
 import ipaddress
 import re
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import TypeAlias
 
 from znoded.jute.errors import ErrorCode
@@ -33,6 +33,9 @@ READ, WRITE, CREATE, DELETE, ADMIN = (
     int(perm) for perm in (Perm.READ, Perm.WRITE, Perm.CREATE, Perm.DELETE, Perm.ADMIN)
 )
 
+#: With more entries, a stored ACL is a `LongAcl`.
+SHORT_ACL_ENTRIES = 4
+
 _AUTHENTICATED_SCHEMES = frozenset((b"digest", b"sasl", b"x509"))
 _OCTET = re.compile(rb"[+-]?[0-9]{1,10}")
 _IPV6 = re.compile(rb"[0-9A-Fa-f:]+")  # ZooKeeper takes neither scopes nor dotted ends
@@ -50,6 +53,82 @@ _X509_ATTRIBUTE = rb"\s*+(?:%s|%s)\s*+=\s*+(?:%s)" % (_X509_KEYWORD, _X509_OID, 
 _X509_NAME = re.compile(rb"%s(?:[,;+]%s)*" % (_X509_ATTRIBUTE, _X509_ATTRIBUTE), re.DOTALL | re.IGNORECASE)
 
 
+class LongAcl(tuple[Acl, ...]):
+    """An ACL that computes once what takes a pass over its entries: one multi can use it tens of thousands of times."""
+
+    def __hash__(self) -> int:
+        return self._hash
+
+    @cached_property
+    def _hash(self) -> int:
+        return super().__hash__()
+
+    @cached_property
+    def size_bytes(self) -> int:
+        """See the function of this name."""
+        return size_bytes(tuple(self))
+
+    @cached_property
+    def encoded(self) -> bytes:
+        """As a vector."""
+        return ACL_VECTOR.encode(self)
+
+    @cached_property
+    def rights(self) -> _Rights:
+        """The entries, indexed."""
+        return _Rights(self)
+
+
+class _Rights:
+    """What an ACL grants, by identity. It has to agree with `_matches`."""
+
+    __slots__ = ("_by_id", "_by_network", "_of_sasl_super", "_of_world")
+
+    def __init__(self, acl: Acls) -> None:
+        self._of_world = self._of_sasl_super = 0
+        self._by_id: dict[bytes | None, dict[bytes | None, int]] = {}
+        #: By the width of an address and its bits that do not count, then by those that do.
+        self._by_network: dict[tuple[int, int], dict[int, int]] = {}
+        for perms, scheme, acl_id in acl:
+            ids = self._by_id.setdefault(scheme, {})
+            ids[acl_id] = ids.get(acl_id, 0) | perms
+            if scheme == b"world":
+                self._of_world |= perms
+            elif scheme == b"sasl":
+                self._of_sasl_super |= perms
+            elif scheme == b"ip" and (wanted := _known_address_range(acl_id or b"")):
+                number, width_bits, bits = wanted
+                host_bits = width_bits - bits
+                networks = self._by_network.setdefault((width_bits, host_bits), {})
+                networks[number >> host_bits] = networks.get(number >> host_bits, 0) | perms
+
+    def of(self, identities: Iterable[Identity]) -> int:
+        """The rights of these identities together."""
+        perms = self._of_world
+        for scheme, identity_id in identities:
+            ids = self._by_id.get(scheme)
+            if ids is None:
+                continue
+            perms |= ids.get(identity_id, 0)
+            if scheme == b"sasl" and identity_id == b"super":
+                perms |= self._of_sasl_super
+            elif scheme == b"ip" and (address := _known_address(identity_id)):
+                for (width_bits, host_bits), networks in self._by_network.items():
+                    if width_bits == address[1]:
+                        perms |= networks.get(address[0] >> host_bits, 0)
+        return perms
+
+
+def indexed(acl: Acls) -> Acls:
+    """The same ACL, in the form to keep it in."""
+    return LongAcl(acl) if len(acl) > SHORT_ACL_ENTRIES and type(acl) is not LongAcl else acl
+
+
+def encode_acl(acl: Acls | None) -> bytes:
+    """An ACL as a vector."""
+    return acl.encoded if type(acl) is LongAcl else ACL_VECTOR.encode(acl)
+
+
 def digest_id(user_password: bytes) -> bytes:
     """The id of scheme digest for `user:password`; without a colon, the whole text is the user and is hashed."""
     user = user_password.partition(b":")[0]
@@ -62,6 +141,8 @@ def allowed(acl: Acls | None, perms: int, identities: Iterable[Identity]) -> boo
         return True
     if SUPER in identities:
         return True
+    if type(acl) is LongAcl:
+        return bool(acl.rights.of(identities) & perms)
     for entry_perms, scheme, acl_id in acl:
         if entry_perms & perms and (scheme == b"world" or _matches(scheme, acl_id, identities)):
             return True
@@ -98,12 +179,11 @@ def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptio
             fixed.append(entry)
         else:
             raise Refused(ErrorCode.INVALID_ACL)
-        # Whoever comes by this znode goes through all entries.
         if len(fixed) > options.acl_entries:
             raise Refused(ErrorCode.QUOTA_EXCEEDED)
     if not fixed:
         raise Refused(ErrorCode.INVALID_ACL)
-    return tuple(fixed)
+    return indexed(tuple(fixed))
 
 
 def _is_valid(entry: Acl, options: TreeOptions) -> bool:
@@ -167,7 +247,7 @@ def _address(text: bytes) -> tuple[int, int] | None:
         return None
 
 
-# An ACL can be long, and is gone through for each request: what is in it is read once.
+# The same addresses come with each request: they are parsed once.
 _known_address = lru_cache(4096)(_address)
 _known_address_range = lru_cache(4096)(_address_range)
 
@@ -195,4 +275,4 @@ def shown_user(digest_text: bytes) -> bytes:
 
 def size_bytes(acl: Acls) -> int:
     """About what it takes to keep an ACL."""
-    return sum(len(entry.id or b"") + 32 for entry in acl)
+    return acl.size_bytes if type(acl) is LongAcl else sum(len(entry.id or b"") + 32 for entry in acl)

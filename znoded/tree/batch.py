@@ -119,6 +119,8 @@ def apply_batch(tree: Tree, first_index: int, commands: Iterable[bytes]) -> Iter
         events.append((DATA_CHANGED, path, acl))
         if added_bytes:
             tree.keyspace_bytes += added_bytes
+            if tree.indexes.credit:
+                tree.indexes.changed(path, 0, added_bytes)
             if tenants is not None:
                 tenants.count(path, 0, added_bytes)
         if quotas:

@@ -161,6 +161,8 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     tree.created[parent] = next_count(created)
     tree.link(path, parent, owner)
     dirty.created.add(parent)
+    if tree.indexes.credit:
+        tree.indexes.changed(path, 1, data_bytes)
     if acl is not None:
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:

@@ -67,6 +67,8 @@ def remove_node(tree: Tree, path: bytes) -> None:
     acl = tree.acls.get(path)
     tree.keyspace_bytes -= len(path) + len(node)
     dirty.nodes[path] = None
+    if tree.indexes.credit:
+        tree.indexes.changed(path, -1, -data_bytes_of(node))
     parent_node = tree.nodes[parent]
     tree.nodes[parent] = dirty.nodes[parent] = with_child_deleted(parent_node, zxid)
     tree.unlink(path, parent, owner_of(node))

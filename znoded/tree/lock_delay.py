@@ -12,11 +12,11 @@ What is kept is an ephemeral whose session is gone, so the znodes alone say it, 
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
 from znoded.tree import quota
+from znoded.tree.contenders import distance, is_shared
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.moves.state import Phase
@@ -46,9 +46,6 @@ MAX_DELAY_MS = 60_000
 KEPT = b"kept-"
 
 _MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
-_SEQUENCES = 1 << 32
-#: In the names of contenders that share a lock: Kazoo's readers and ours, and Curator's.
-_SHARED = (b"__rlock__", b"__READ__")
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
 
 
@@ -137,38 +134,15 @@ class Delays:
 
 
 def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> list[bytes]:
-    """Those of a session's children of `parent` with no contender of another session ahead that excludes them.
-
-    One look at each sibling, and at few of them if many wait: a session may have thousands there, and thousands of
-    sessions one each.
-    """
+    """Those of a session's children of `parent` with no contender of another session ahead that excludes them."""
     numbered = [(sequence, path) for path in paths if (sequence := sequence_of(path)) is not None]
     if not numbered:
         return []
     origin, _ = min(numbered)  # `paths` come from a set, and on a circle the order depends on where one starts
-    contenders = [(_distance(sequence, origin), is_shared(path), path) for sequence, path in numbered]
-    front = min(place for place, _, _ in contenders)
-    is_any_shared = any(shares for _, shares, _ in contenders)
+    contenders = tree.indexes.contenders(parent)
     #: Of the others: the place of the first that excludes one that is alone, or one that shares.
-    first: dict[bool, float] = {False: math.inf, True: math.inf}
-    for sibling in tree.children[parent]:
-        sequence = sequence_of(sibling)
-        if sequence is None or owner_of(tree.nodes[sibling]) == session_id:
-            continue
-        place = _distance(sequence, origin)
-        for kind in (False,) if is_shared(sibling) else (False, True):
-            first[kind] = min(first[kind], place)
-        if first[is_any_shared] < front:
-            return []
-    return [path for place, shares, path in contenders if place <= first[shares]]
-
-
-def _distance(sequence: int, origin: int) -> int:
-    """How far a sequence number comes after another one; after 2147483647 comes -2147483648."""
-    return (sequence - origin + _SEQUENCES // 2) % _SEQUENCES - _SEQUENCES // 2
-
-
-def is_shared(path: bytes) -> bool:
-    """Whether this contender is a reader, which holds its lock together with the readers before it."""
-    name = path[path.rfind(b"/") :]
-    return any(mark in name for mark in _SHARED)
+    first = {
+        shares: contenders.first(origin, shares, lambda path: owner_of(tree.nodes[path]) != session_id)
+        for shares in (False, True)
+    }
+    return [path for sequence, path in numbered if distance(sequence, origin) <= first[is_shared(path)]]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Container
 
 #: Ints, not bytes: `b"/" in path` first tries its operand as an int, and that dropped error takes most of its time.
 NUL, _SLASH = b"\0/"
@@ -40,6 +40,24 @@ def _has_valid_characters(path: bytes) -> bool:
 def parent_of(path: bytes) -> bytes:
     """The path of the parent, `path` being valid; the root is its own."""
     return path[: path.rfind(b"/")] or b"/"
+
+
+def nearest(path: bytes, nodes: Container[bytes]) -> bytes:
+    """`path` if it is among the znodes of a tree, or else its deepest ancestor that is.
+
+    A binary search, since trying each ancestor takes time quadratic in the length.
+    """
+    if path in nodes:
+        return path
+    found, low, high = b"/", 1, len(path)  # a deeper one ends at a slash from `low` on and before `high`
+    while low < high:
+        middle = (low + high) // 2
+        end = path.find(b"/", middle, high)
+        if end > 0 and path[:end] in nodes:
+            found, low = path[:end], end + 1
+        else:
+            high = middle
+    return found
 
 
 def name_bytes(path: bytes, parent: bytes) -> int:

@@ -91,6 +91,8 @@ def plain_create(
     nodes[parent] = dirty.nodes[parent] = parent_node[_BEFORE_PARENT_END] + new_end
     tree.created[parent] = created + 1
     dirty.created.add(parent)
+    if tree.indexes.credit:
+        tree.indexes.changed(path, 1, data_bytes)
     if not is_ephemeral and (siblings := tree.children.get(parent)):
         siblings[path] = None
         tree.overhead_bytes = overhead_bytes

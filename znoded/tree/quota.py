@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import encode_buffer
-from znoded.tree.paths import parent_of
+from znoded.path_index import PathIndex
 from znoded.tree.refusal import Refused
 from znoded.tree.znode import data_bytes_of, data_of, with_data_unnoticed
 
@@ -28,8 +28,6 @@ _STATS = b"/zookeeper_stats"
 #: A quota on this path counts nothing, as in ZooKeeper.
 _EXEMPT = b"/zookeeper"
 
-#: Walking up a path takes time quadratic in its length. Above this, the quotas are searched if they are fewer.
-_LONG_PATH_BYTES = 256
 #: Soft limits are parsed again and again, so a longer text has none. zkCli writes at most about 120 bytes.
 _MAX_SOFT_LIMITS_BYTES = 256
 
@@ -104,14 +102,25 @@ def limits_changed(tree: Tree, path: bytes) -> None:
     top = _top(path, _LIMITS)
     if top:
         node = tree.nodes.get(path)
-        if node is None:
-            tree.quotas.pop(top, None)
-        else:
-            tree.quotas[top] = parse_limits(data_of(node))
+        put(tree, top, None if node is None else parse_limits(data_of(node)))
+
+
+def put(tree: Tree, top: bytes, limits: HardLimits | None) -> None:
+    """Put a quota in force; None ends it."""
+    if tree.undo is not None:
+        tree.undo.quotas.setdefault(top, tree.quotas.get(top))
+    if limits is None:
+        tree.quotas.pop(top, None)
+        tree.quota_paths.discard(top)
+    else:
+        tree.quotas[top] = limits
+        tree.quota_paths.add(top)
 
 
 def find_quotas(tree: Tree) -> None:
-    """Put all quotas in force that a loaded tree has."""
+    """Put the quotas in force that a loaded tree has, and no others."""
+    tree.quotas.clear()
+    tree.quota_paths = PathIndex()
     waiting = [ROOT]
     while waiting:
         for path in tree.children.get(waiting.pop(), ()):
@@ -166,15 +175,8 @@ def _top(path: bytes, name: bytes) -> bytes:
 
 def _deepest(tree: Tree, path: bytes) -> bytes | None:
     """Where the deepest quota above `path`, or on it, stands."""
-    if len(path) > _LONG_PATH_BYTES and len(tree.quotas) < path.count(b"/"):
-        below = path + b"/"
-        path = max((top for top in tree.quotas if below.startswith(top + b"/")), key=len, default=_EXEMPT)
-        return None if path == _EXEMPT else path
-    while path not in tree.quotas:
-        path = parent_of(path)
-        if path == b"/":
-            return None
-    return None if path == _EXEMPT else path
+    tops = tree.quota_paths.at_or_above(path)
+    return tops[-1] if tops and tops[-1] != _EXEMPT else None
 
 
 def usage_of(tree: Tree, top: bytes) -> Usage | None:
@@ -191,14 +193,5 @@ def _write_usage(tree: Tree, top: bytes, usage: Usage) -> None:
 
 
 def _count_subtree(tree: Tree, top: bytes) -> Usage:
-    if top not in tree.nodes:
-        return Usage(0, 0)
-    found = data_bytes = 0
-    waiting = [top]
-    while waiting:
-        tree.pulse()
-        path = waiting.pop()
-        found += 1
-        data_bytes += max(0, data_bytes_of(tree.nodes[path]))
-        waiting += tree.children.get(path, ())
-    return Usage(found, data_bytes)
+    totals = tree.indexes.totals(top)
+    return Usage(totals.nodes, totals.data_bytes)

@@ -94,14 +94,10 @@ def get_all_children_number(tree: Tree, path: bytes, identities: Identities) -> 
         return err, b""
     if path in (b"", b"/") and tree.tenants is None:
         return ErrorCode.OK, encode_int(len(tree.nodes) - len(path))
-    found = 0 if path else 1
-    waiting = [path or b"/"]
-    while waiting:
-        parent = waiting.pop()
-        children = tree.children.get(parent, ()) if tree.roles_let_read(parent, identities) else ()
-        found += len(children)
-        waiting += filter(tree.children.__contains__, paced(children, tree.pulse))
-        tree.pulse()
+    top, totals = path or b"/", tree.indexes.totals
+    found = totals(top).nodes - bool(path)
+    if tree.tenants is not None:
+        found -= sum(totals(hidden).nodes - 1 for hidden in tree.tenants.unreadable_below(top, identities))
     return ErrorCode.OK, encode_int(found)
 
 
@@ -133,13 +129,16 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
         return ErrorCode.MARSHALLING_ERROR, b""
     parts: list[bytes] = []
     reply_bytes = 0
+    replies: dict[tuple[int, bytes], Reply] = {}
     for op, request in operations:
         tree.pulse()
         assert isinstance(request, PathWatchRequest)
         if request.path is None:
             return ErrorCode.MARSHALLING_ERROR, b""
-        read = get_data if op == Op.GET_DATA else get_children
-        err, body = read(tree, request.path or b"/", identities)
+        if (op, request.path) not in replies:
+            read = get_data if op == Op.GET_DATA else get_children
+            replies[op, request.path] = read(tree, request.path or b"/", identities)
+        err, body = replies[op, request.path]
         if err:
             parts.append(MULTI_HEADER.pack(Op.ERROR, False, err) + encode_int(err))
         else:

@@ -209,6 +209,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]
     tree.nodes, tree.children, tree.children_bytes, tree.sessions = {}, {}, {}, {}
     tree.created, tree.acls, tree.kinds, tree.dirty = {}, {}, {}, Dirty()
+    tree.indexes.clear()
     tree.nodes = dict(read_table(NODES))
     tree.created = {path: INT.unpack(value)[0] for path, value in read_table(CREATED)}
     tree.acls = {path: tree.interned(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}
@@ -224,7 +225,6 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.keyspace_bytes = keyspace.measure(tree)
     tree.overhead_bytes = memory.measure_overhead(tree)
     memory.load(tree, meta.get(b"voter_memory", b""))
-    tree.quotas = {}
     quota.find_quotas(tree)
     tree.moves = Moves.of_meta(tree, meta)
     tree.tenants = Tenants(tree, LONG.unpack(meta[b"tenants"])[0]) if b"tenants" in meta else None

@@ -17,8 +17,21 @@ from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
+from znoded.path_index import PathIndex
 from znoded.tree import alarms, batch, keyspace, memory, tables
-from znoded.tree.acl import ADMIN, OPEN_ACL, READ, SUPER, Acls, Identities, Identity, allowed, fix_acl, size_bytes
+from znoded.tree.acl import (
+    ADMIN,
+    OPEN_ACL,
+    READ,
+    SUPER,
+    Acls,
+    Identities,
+    Identity,
+    allowed,
+    fix_acl,
+    indexed,
+    size_bytes,
+)
 from znoded.tree.commands import (
     ATTACH,
     DECIDED_RECONFIG,
@@ -37,6 +50,7 @@ from znoded.tree.delete import delete
 from znoded.tree.history.history import History
 from znoded.tree.history.log import nothing_stored
 from znoded.tree.history.segment import ReadStored
+from znoded.tree.indexes import Indexes
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration import begin
 from znoded.tree.migration.state import Migration, Phase
@@ -59,6 +73,7 @@ from znoded.tree.tenants.writes import check_frozen
 from znoded.tree.term import begin_term, require_known_level
 from znoded.tree.txn import txn
 from znoded.tree.undo import Undo
+from znoded.tree.znode import data_bytes_of
 
 #: An event type, the path, and the ACL that a watcher needs READ by (None: the open one).
 Event: TypeAlias = tuple[int, bytes, Acls | None]
@@ -97,6 +112,8 @@ class Tree:
         self.kinds: dict[bytes, int] = {}
         #: Path -> the limits of the quota on it.
         self.quotas: dict[bytes, HardLimits] = {}
+        self.quota_paths = PathIndex()
+        self.indexes = Indexes(self)
         #: None until the superuser writes the first policy.
         self.tenants: Tenants | None = None
         self.moves = Moves(self)
@@ -299,6 +316,7 @@ class Tree:
 
     def interned(self, acl: Acls) -> Acls:
         """The one copy of an ACL, unless it is large."""
+        acl = indexed(acl)
         if size_bytes(acl) > _INTERNED_ACL_BYTES:
             return acl
         if len(self._interned_acls) >= _INTERNED_ACLS:
@@ -314,6 +332,8 @@ class Tree:
         before = self.nodes.get(path)
         self.keyspace_bytes += len(path) + len(node) if before is None else len(node) - len(before)
         self.nodes[path] = self.dirty.nodes[path] = node
+        if self.indexes.credit:
+            self.indexes.changed(path, before is None, len(node) - len(before) if before else data_bytes_of(node))
 
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
         """Store a znode's ACL. None is the open one, or that the znode is gone."""
@@ -324,6 +344,8 @@ class Tree:
             self.acls[path] = acl
         self.keyspace_bytes += added_bytes
         self.dirty.acls.add(path)
+        if self.indexes.credit:
+            self.indexes.changed(path, 0, 0, added_bytes)
         if self.tenants is not None:
             self.tenants.count_overhead(path, 0, added_bytes)
 

@@ -16,7 +16,7 @@ from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
 from znoded.tree.create import Wanted, create_node
 from znoded.tree.delete import delete_node
-from znoded.tree.paths import parent_of
+from znoded.tree.paths import nearest, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
 from znoded.tree.set_data import set_data
@@ -154,7 +154,7 @@ def _create(tree: Tree, time_ms: int, owner: Session, identities: bytes, path: b
 
 
 def _create_parents(tree: Tree, time_ms: int, owner: Session, identities: bytes, path: bytes, acl: Acls | None) -> None:
-    end = path.find(b"/", 1)
+    end = path.find(b"/", len(nearest(path, tree.nodes)))
     while end > 0:
         if path[:end] not in tree.nodes:
             create_node(tree, time_ms, owner, identities, Wanted(path[:end], _EMPTY, acl, CreateFlags.PERSISTENT))

@@ -32,6 +32,8 @@ class Undo:
         self._tree = tree
         #: The size of the tree before the multi.
         self.keyspace_bytes, self.overhead_bytes = tree.keyspace_bytes, tree.overhead_bytes
+        #: The quotas that it changed, as they were; None for one that was not there.
+        self.quotas: dict[bytes, quota.HardLimits | None] = {}
         self._tenants = tree.tenants
         self._first_event = len(tree.events)
         self._before: dict[bytes, _Before] = {}
@@ -68,18 +70,22 @@ class Undo:
                     tree.unlink(path, parent_of(path), owner_of(node))
                 if before.node is not None:
                     tree.link(path, parent_of(path), owner_of(before.node))
+            added_nodes = (before.node is not None) - (node is not None)
+            added_bytes = _data_bytes(before.node) - _data_bytes(node)
             if tenants is not None:
-                added_nodes = (before.node is not None) - (node is not None)
-                tenants.count(path, added_nodes, _data_bytes(before.node) - _data_bytes(node))
+                tenants.count(path, added_nodes, added_bytes)
+            if tree.indexes.credit:
+                tree.indexes.changed(path, added_nodes, added_bytes)
             _put_back(tree.nodes, path, before.node)
             tree.dirty.nodes[path] = before.node
             _put_back(tree.created, path, before.created)
             if tree.acls.get(path) != before.acl:
                 tree.replace_acl(path, before.acl)
             _put_back(tree.kinds, path, before.kind)
-        for path in self._before:
-            quota.limits_changed(tree, path)
-            if tenants is not None:
+        for top, limits in self.quotas.items():
+            quota.put(tree, top, limits)
+        if tenants is not None:
+            for path in self._before:
                 tenants.refresh(path)
 
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Hashable, Iterable
 from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 from znoded.jute.ops import EventType
+from znoded.path_index import PathIndex
 from znoded.watches.table import Watches
 
 W = TypeVar("W", bound=Hashable)
@@ -136,40 +137,16 @@ def _replay(
     changes = view.changes_after(zxid, [*persistent, *recursive])
     if changes is None:
         return _made_up(view, zxid, persistent, recursive)
-    exact, covered = set(persistent), _Covered(recursive)
+    exact, tops = set(persistent), PathIndex(recursive)
     missed: list[Missed] = []
     for change_zxid, event_type, path, might_read in changes:
         watches.pulse()
-        if path in exact or (event_type != CHILDREN_CHANGED and path in covered):
+        if path in exact or (event_type != CHILDREN_CHANGED and tops.at_or_above(path)):
             if might_read:
                 missed.append(Missed(change_zxid, event_type, path))
             elif might_read is None:
                 return _made_up(view, zxid, persistent, recursive)
     return missed
-
-
-class _Covered:
-    """What lies at or below the paths of recursive watches. There may be very many of them, and very deep znodes.
-
-    What was found of a znode is kept for all that lie below it.
-    """
-
-    def __init__(self, tops: Iterable[bytes]) -> None:
-        self._known = {b"/": False} | dict.fromkeys(tops, True)
-
-    def __contains__(self, path: bytes) -> bool:
-        known = self._known
-        met: list[bytes] = []
-        while path not in known:
-            met.append(path)
-            path = _above(path)
-        found = known[path]
-        known.update(dict.fromkeys(met[1:], found))
-        return found
-
-
-def _above(path: bytes) -> bytes:
-    return path.rpartition(b"/")[0] or b"/"
 
 
 def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]) -> list[Missed]:
@@ -185,14 +162,12 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
             events[event_type, path] = None
         if node is not None and node.pzxid > zxid:
             events[CHILDREN_CHANGED, path] = None
-    covered = _Covered(recursive)
+    tops = PathIndex(recursive)
     for top in recursive:
         node = view.zxids(top)
         if event_type := _what_became_of(node, zxid, children_count=True):
             events[event_type, top] = None
-        # Below another one there is nothing to look at that is not looked at for that. The path of a znode that is not
-        # there may be very long: it is not taken apart.
-        if node is not None and (top == b"/" or _above(top) not in covered):
+        if node is not None and tops.at_or_above(top) == [top]:  # what lies below another one is looked at for that
             for path in view.changed_below(top, zxid):
                 events[_what_became_of(view.zxids(path), zxid, children_count=True), path] = None
     return [Missed(NO_ZXID, event_type, path) for event_type, path in events if view.may_read(path)]

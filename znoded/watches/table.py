@@ -13,6 +13,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Any, Generic, TypeVar
 
 from znoded.jute.ops import EventType, WatcherType
+from znoded.path_index import PathIndex
 
 W = TypeVar("W", bound=Hashable)
 
@@ -57,6 +58,7 @@ class Watches(Generic[W]):
         self._data: _Table = {}
         self._children: _Table = {}
         self._recursive: _Table = {}  # the part of the data table that also matches below its paths
+        self._recursive_paths = PathIndex()
         self._data_count = 0
         self._children_count = 0
         self._counts_by_top: dict[bytes, int] | None = None  # kept only once somebody has asked
@@ -117,6 +119,8 @@ class Watches(Generic[W]):
             _hold(self._children, path, watcher)
             self._children_count += 1
         if way & _RECURSIVE & ~before:
+            if path not in self._recursive:
+                self._recursive_paths.add(path)
             _hold(self._recursive, path, watcher)
 
     def _clear(self, ways: int, path: bytes, watcher: W) -> None:
@@ -151,6 +155,8 @@ class Watches(Generic[W]):
             self._children_count -= 1
         if before & _RECURSIVE & ~after:
             _release(self._recursive, path, watcher)
+            if path not in self._recursive:
+                self._recursive_paths.discard(path)
 
     # ---- firing
 
@@ -197,16 +203,10 @@ class Watches(Generic[W]):
         return told
 
     def _meet_above(self, path: bytes, told: dict[W, None]) -> None:
-        """Add the recursive watchers of all ancestors of `path`."""
-        recursive = self._recursive
-        end = path.rfind(b"/")
-        while end > 0:
-            ancestor = path[:end]
-            if ancestor in recursive:
-                told.update(dict.fromkeys(_watchers(recursive, ancestor)))
-            end = path.rfind(b"/", 0, end)
-        if b"/" in recursive:
-            told.update(dict.fromkeys(_watchers(recursive, b"/")))
+        """Add the recursive watchers of all ancestors of `path`, the nearest first."""
+        for ancestor in reversed(self._recursive_paths.at_or_above(path)):
+            if ancestor != path:
+                told.update(dict.fromkeys(_watchers(self._recursive, ancestor)))
 
     # ---- counts and lists
 

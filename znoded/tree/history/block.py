@@ -20,7 +20,7 @@ from typing import NamedTuple, TypeAlias
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree.acl import Acls, size_bytes
+from znoded.tree.acl import Acls, encode_acl, indexed, size_bytes
 from znoded.tree.paths import parent_of
 from znoded.tree.quota import ROOT_SLASH
 
@@ -66,7 +66,7 @@ def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, bytes]:
         if acl is not None:
             places.setdefault(acl, len(places) + 1)
     numbers = struct.pack(f">{len(acls)}H", *(0 if acl is None else places[acl] for acl in acls))
-    return numbers, b"".join(encode_buffer(ACL_VECTOR.encode(kept_acl(acl))) for acl in places)
+    return numbers, b"".join(encode_buffer(encode_acl(kept_acl(acl))) for acl in places)
 
 
 class Touched(NamedTuple):
@@ -268,7 +268,7 @@ class PackedBlock(Block):
         reader = Reader(self._data[self._acls_at : self._ends_at])
         acls = []
         while reader.remaining:
-            acls.append(ACL_VECTOR.read(Reader(reader.buffer() or b"")) or NOBODY)
+            acls.append(indexed(ACL_VECTOR.read(Reader(reader.buffer() or b"")) or NOBODY))
         return acls
 
 

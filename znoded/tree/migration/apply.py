@@ -307,7 +307,6 @@ class _Entry:
             migration.is_loading = False
             tree.history.drop_all(tree.zxid)
             tree.history.acl_changed(tree.zxid)
-            tree.quotas.clear()
             quota.find_quotas(tree)
             if tree.tenants is not None:
                 tree.tenants.reload()

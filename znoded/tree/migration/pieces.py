@@ -16,7 +16,7 @@ from znoded.jute.records import ACL_VECTOR
 from znoded.tree.delete import RESERVED
 from znoded.tree.migration.txns import add_session, put_acl
 from znoded.tree.paths import parent_of
-from znoded.tree.znode import STAT_BYTES, owner_of
+from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -102,6 +102,8 @@ def _remove_node(tree: Tree, path: bytes) -> None:
         raise JuteError("the removal of a znode that cannot be removed")
     node = tree.nodes.pop(path)
     tree.dirty.nodes[path] = None
+    if tree.indexes.credit:
+        tree.indexes.changed(path, -1, -data_bytes_of(node))
     tree.keyspace_bytes -= len(path) + len(node)
     tree.unlink(path, parent_of(path), owner_of(node))
     put_acl(tree, path, None)

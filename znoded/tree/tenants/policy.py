@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from znoded.jute.records import Acl
-from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, fix_acl
+from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, fix_acl, indexed
 from znoded.tree.options import TreeOptions
 from znoded.tree.paths import check_name, check_path
 from znoded.tree.refusal import Refused
@@ -147,7 +147,7 @@ def _roles(path: bytes, value: Any, where: str) -> Roles | None:
         if not isinstance(identities, list) or len(identities) > IDENTITIES_MOST:
             raise InvalidPolicy(f'{where}: {role} must be a list like ["sasl:alice"], of at most {IDENTITIES_MOST}')
         acl += (_entry(role, identity, f"{where}: {role} {n}") for n, identity in enumerate(identities, 1))
-    return Roles(path, tuple(acl)) if given else None
+    return Roles(path, indexed(tuple(acl))) if given else None
 
 
 def _entry(role: str, identity: Any, where: str) -> Acl:

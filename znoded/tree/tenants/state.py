@@ -8,13 +8,13 @@ first time that the superuser wrote one at level 2.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, allowed
-from znoded.tree.keyspace import acl_bytes
-from znoded.tree.moves.state import tenant_of
+from znoded.tree.moves.state import is_above_tenants, roots_of, tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy
-from znoded.tree.znode import STAT_BYTES, data_bytes_of, data_of, mzxid_of, owner_of
+from znoded.tree.znode import STAT_BYTES, data_of, mzxid_of, owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -135,6 +135,29 @@ class Tenants:
         roles = tenant.policy.roles_at(path)
         return roles is not None and any(entry.scheme == b"ip" for entry in roles.acl)
 
+    def unreadable_below(self, top: bytes, identities: Identities) -> Iterator[bytes]:
+        """The highest znodes below `top` at which the roles do not give READ. They do at `top`."""
+        start = top.rstrip(b"/") + b"/"
+        found = (path for path in self._boundaries(top) if path.startswith(start) and path in self._tree.nodes)
+        last = None
+        for below in sorted(path + b"/" for path in found):  # a subtree follows its top
+            if not (last and below.startswith(last)) and not self.allows(READ, below[:-1], identities):
+                last = below
+                yield below[:-1]
+
+    def _boundaries(self, top: bytes) -> Iterator[bytes]:
+        """Among these are all znodes below `top` for which `allows` may not say what it says for their parents."""
+        children = self._tree.children
+        yield _QUOTAS + b"/zookeeper"
+        for name in self.by_name.keys() | self.hidden if is_above_tenants(top) else (tenant_of(top),):
+            self._tree.pulse()
+            yield from roots_of(name)
+            yield from children.get(_ROOT_SLASH + name, ())
+            for roles in self.by_name[name].policy.prefixes if name in self.by_name else ():
+                yield from (root + roles.path for root in (b"", _QUOTAS, _LOCK_DELAYS))
+        if is_above_tenants(top):
+            yield from children.get(ROOT, ())
+
     def _allows_reserved(self, perm: int, path: bytes, identities: Identities) -> bool:
         """The znodes below /zookeeper that are about a tenant have its roles."""
         if (path + b"/").startswith(_QUOTAS + b"/zookeeper/"):  # such a quota could block or measure the others
@@ -205,16 +228,12 @@ class Tenants:
             return None
 
     def _counted(self, tenant: Tenant) -> Tenant:
-        nodes, children, acls = self._tree.nodes, self._tree.children, self._tree.acls
-        waiting = [top for root in (b"/", *_SETTINGS) if (top := root + tenant.name) in nodes]
-        while waiting:
-            self._tree.pulse()
-            path = waiting.pop()
-            tenant.overhead_bytes += overhead_bytes(path, 1, acl_bytes(acls.get(path)))
-            if not is_setting(path):
-                tenant.znodes += 1
-                tenant.data_bytes += data_bytes_of(nodes[path])
-            waiting += children.get(path, ())
+        totals = self._tree.indexes.totals
+        tenant.znodes, tenant.data_bytes, other_bytes = totals(b"/" + tenant.name)
+        tenant.overhead_bytes = tenant.znodes * STAT_BYTES + other_bytes
+        for root in _SETTINGS:
+            nodes, _, other_bytes = totals(root + tenant.name)
+            tenant.overhead_bytes += nodes * (STAT_BYTES + SETTING_BYTES) + other_bytes
         return tenant
 
 

@@ -1,0 +1,97 @@
+"""A set of paths that finds the ancestors of a path in time linear in its length.
+
+Looking up each ancestor in a dict would copy and hash it, which is quadratic. This is a radix tree of path components:
+it has at most two nodes for each path, however deep that is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+
+class _Node:
+    """`label` leads here from the parent: one or more components, each with a slash behind it."""
+
+    __slots__ = ("children", "label", "path")
+
+    def __init__(self, label: bytes, path: bytes | None = None, children: dict[bytes, _Node] | None = None) -> None:
+        self.label = label
+        #: None where paths only branch.
+        self.path = path
+        #: By the first component of their labels.
+        self.children = children
+
+
+class PathIndex:
+    """Any bytes may be added, but only a path that begins with a slash is above anything."""
+
+    def __init__(self, paths: Iterable[bytes] = ()) -> None:
+        self._root = _Node(b"/")
+        for path in paths:
+            self.add(path)
+
+    def at_or_above(self, path: bytes) -> list[bytes]:
+        """`path`, which begins with a slash, and its ancestors, as far as they are in the set, from the root down."""
+        node, key, at = self._root, path + b"/", 1
+        found = [] if node.path is None else [node.path]
+        while node.children:  # `_descend` without its list: every write may come by
+            child = node.children.get(key[at : key.find(b"/", at)])
+            if child is None or not key.startswith(child.label, at):
+                break
+            node = child
+            at += len(child.label)
+            if child.path is not None:
+                found.append(child.path)
+        return found
+
+    def add(self, path: bytes) -> None:
+        """Add a path, unless it is there."""
+        if not path.startswith(b"/"):
+            return
+        nodes, rest = self._descend(path)
+        node = nodes[-1]
+        if not rest:
+            node.path = path
+            return
+        children = node.children = node.children or {}
+        other = children.get(_first(rest))
+        if other is None:
+            children[_first(rest)] = _Node(rest, path)
+            return
+        shared = 0
+        while (end := rest.find(b"/", shared) + 1) and other.label.startswith(rest[shared:end], shared):
+            shared = end
+        other.label = other.label[shared:]
+        children[_first(rest)] = _Node(rest[:shared], None, {_first(other.label): other})
+        self.add(path)
+
+    def discard(self, path: bytes) -> None:
+        """Remove a path, if it is there."""
+        nodes, _ = self._descend(path)
+        node = nodes.pop()
+        if node.path != path:
+            return
+        node.path = None
+        if nodes and not node.children:
+            parent = nodes.pop()
+            assert parent.children is not None
+            del parent.children[_first(node.label)]
+            node = parent
+        if nodes and node.path is None and node.children and len(node.children) == 1:
+            _, child = node.children.popitem()
+            node.label, node.path, node.children = node.label + child.label, child.path, child.children
+
+    def _descend(self, path: bytes) -> tuple[list[_Node], bytes]:
+        """The nodes on the way to `path`, and the components that are left over."""
+        nodes, key, at = [self._root], path if path == b"/" else path + b"/", 1
+        while children := nodes[-1].children:
+            child = children.get(key[at : key.find(b"/", at)])
+            if child is None or not key.startswith(child.label, at):
+                break
+            nodes.append(child)
+            at += len(child.label)
+        return nodes, key[at:]
+
+
+def _first(label: bytes) -> bytes:
+    return label[: label.index(b"/")]
