@@ -107,6 +107,14 @@ groups:
         annotations:
           summary: "The tree takes {{ $value | humanizePercentage }} of limits.keyspace_bytes"
           runbook_url: docs/runbooks.md#keyspace-filling
+      - alert: ZnodedMemoryFilling
+        expr: znoded_memory_used_bytes / (znoded_memory_room_bytes > 0) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The tree takes {{ $value | humanizePercentage }} of the memory that {{ $labels.instance }} has for it"
+          runbook_url: docs/runbooks.md#memory-filling
       - alert: ZnodedQuotaExceeded
         expr: max by (job) (znoded_quotas_exceeded{role!="proxy"}) > 0
         for: 5m

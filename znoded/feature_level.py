@@ -22,7 +22,8 @@ class Level(IntEnum):
     TENANT_MOVES = 3
     #: znoded 0.4: incarnations in the membership, confirmed session reports, digests at proxies.
     SAFETY = 4
-    #: znoded 0.5: reports of disk faults and snapshot progress, the repair of one of two voters in any term.
+    #: znoded 0.5: reports of disk faults and snapshot progress, the repair of one of two voters in any term,
+    #: the memory limit.
     HEALING = 5
 
 

@@ -251,6 +251,30 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedKeyspaceFilling", alertstate="firing", severity="warning", job="bad"}'
             value: 1
+  - name: ZnodedMemoryFilling
+    interval: 1m
+    input_series:
+      - series: 'znoded_memory_used_bytes{job="znoded", instance="good"}'
+        values: '79x9'
+      - series: 'znoded_memory_room_bytes{job="znoded", instance="good"}'
+        values: '100x9'
+      - series: 'znoded_memory_used_bytes{job="znoded", instance="bad"}'
+        values: '81x9'
+      - series: 'znoded_memory_room_bytes{job="znoded", instance="bad"}'
+        values: '100x9'
+      - series: 'znoded_memory_used_bytes{job="znoded", instance="unlimited"}'
+        values: '9x9'
+      - series: 'znoded_memory_room_bytes{job="znoded", instance="unlimited"}'
+        values: '0x9'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
+            value: 1
   - name: ZnodedQuotaExceeded
     interval: 1m
     input_series:

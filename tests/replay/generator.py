@@ -250,7 +250,7 @@ class Generator:
 
     def _voter_memory(self):
         smallest = self.pick([1 << 40, 1 << 40, memory.estimate(self.tree) + 2000])
-        self._add(memory.command(self._time_ms(), self.pick([{}, {1: smallest, 2: 1 << 41}])))
+        self._add(memory.command(self._time_ms(), self.tree.term, self.pick([{}, {1: smallest, 2: 1 << 41}])))
 
     def _repeat(self):
         """A late copy of a command, or the beginning of one."""

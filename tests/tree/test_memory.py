@@ -27,7 +27,7 @@ def at_level(level=Level.HEALING):
 
 def leave_room(house, room_bytes):
     limit_bytes = memory.estimate(house.tree) + room_bytes
-    assert house.apply(memory.command(1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
+    assert house.apply(memory.command(1, 1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
 
 
 def test_growth_past_the_smallest_voter_is_refused_until_something_is_deleted():
@@ -79,15 +79,16 @@ def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():
     leave_room(house, 0)
     house.apply(new_term(1, 2, SECRET, house.tree.options, Level.HEALING))
     house.tree = loaded(house.tree.take_changes())
+    house.apply(memory.command(1, 1, {}))  # a late one of the former leader
     assert client.create(b"/a") == FULL
-    house.apply(memory.command(1, {}))
+    house.apply(memory.command(1, 2, {}))
     assert client.create(b"/a") == b"/a"
     assert tables.meta_of(house.tree)[b"voter_memory"] is None
 
 
 def test_the_command_needs_level_5_and_whole_pairs():
-    assert at_level(Level.SAFETY).apply(memory.command(1, {1: 1}))[0] == ErrorCode.UNIMPLEMENTED
-    assert at_level().apply(memory.command(1, {1: 1})[:-1])[0] == ErrorCode.MARSHALLING_ERROR
+    assert at_level(Level.SAFETY).apply(memory.command(1, 1, {1: 1}))[0] == ErrorCode.UNIMPLEMENTED
+    assert at_level().apply(memory.command(1, 1, {1: 1})[:-1])[0] == ErrorCode.MARSHALLING_ERROR
 
 
 def own_acl(n, entries):

@@ -77,6 +77,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
+    memory = {key: source.count(key) for key in ("tree_memory_bytes", "tree_memory_limit_bytes")}
     if as_json:
         head = {
             "healthy": is_healthy,
@@ -87,12 +88,12 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
-        print_json({**head, **totals, **sizes, **servers})
+        print_json({**head, **totals, **sizes, **memory, **servers})
         return int(not is_healthy)
     if cells:
         _print_cells(view.members[0], cells, is_healthy)
     else:
-        _print_cluster(view, is_healthy, totals, *sizes.values())
+        _print_cluster(view, is_healthy, totals, {"keyspace": [*sizes.values()], "memory": [*memory.values()]})
     if proxies:
         _print_proxies(proxies)
     for each in view.members:
@@ -104,12 +105,13 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
 
 
 def _print_cluster(
-    view: ClusterView, is_healthy: bool, totals: dict[str, int | None], size: int | None, limit: int | None
+    view: ClusterView, is_healthy: bool, totals: dict[str, int | None], sizes: dict[str, list[int | None]]
 ) -> None:
     print_wrapped(_headline(view, is_healthy), "green" if is_healthy else "red")
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
-    if size is not None:
-        facts.append(f"keyspace {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
+    for name, (size, limit) in sizes.items():
+        if size is not None:
+            facts.append(f"{name} {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
     print_wrapped(", ".join(facts))
     first = int(is_terminal() and all(member.number is None for member in view.members))
     print_fitted(HEADINGS[first:], (_row(member)[first:] for member in view.members))

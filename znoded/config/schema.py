@@ -148,6 +148,8 @@ class Limits:
     keyspace_bytes: int | None = key(
         values.integer(4096, 1024 * 1024 * MIB, "bytes", zero="no limit"), None, proxy=OnProxy.IGNORED
     )
+    #: None: what the system says.
+    memory_bytes: int | None = key(values.integer(MIB, 1 << 50, "bytes", zero="no limit"), None)
     acl_entries: int = key(values.integer(1, INT32_MAX, "entries"), 1_000, proxy=OnProxy.IGNORED)
     api_connections: int = key(values.integer(1, INT32_MAX, "connections"), 12_000)
     api_connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 250)

@@ -13,7 +13,15 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.daemon.admin_routes import cells_router
-from znoded.daemon.common_features import Workers, admin_listener, port, process_features, proxy_port, slow_log
+from znoded.daemon.common_features import (
+    Workers,
+    admin_listener,
+    memory_monitor,
+    port,
+    process_features,
+    proxy_port,
+    slow_log,
+)
 from znoded.daemon.features import Feature, drain_features, metrics_of, start_features, stop_features
 from znoded.daemon.front_end import FrontEnd, Hosting
 from znoded.daemon.native_api import api_backend
@@ -78,7 +86,7 @@ def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Fea
         if site:
             yield from site.metrics_of(cell)
 
-    first = [*process_features(process), Feature(may_wait=lambda: True)]
+    first = [*process_features(process, memory_monitor(process, front_ends.values())), Feature(may_wait=lambda: True)]
     features = [
         *workers.around(list(front_ends.values()), router.start, lambda: list(site.open_channels) if site else []),
         Feature(stop=router.stop),

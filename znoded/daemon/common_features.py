@@ -25,17 +25,23 @@ from znoded.proxy.feed.listener import listen_for_proxies
 from znoded.proxy.workers.pool import Pool
 from znoded.server.drain import Drainable
 from znoded.server.listeners import Listeners
+from znoded.server.memory_monitor import MemoryMonitor
 from znoded.status.four_letter_words import Words
 from znoded.status.process import garbage_metrics
 from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog
 
 
-def process_features(process: Process) -> list[Feature]:
+def memory_monitor(process: Process, front_ends: Iterable[FrontEnd[Any]]) -> MemoryMonitor:
+    return MemoryMonitor(process.config, process.reactor, process.memory_limit, [each.tree for each in front_ends])
+
+
+def process_features(process: Process, memory: MemoryMonitor) -> list[Feature]:
     """Those that come before any listener."""
     garbage, keys = process.garbage, process.config.auth.kerberos
     collector = Feature(garbage.start, garbage.stop, metrics=[partial(garbage_metrics, garbage)])
-    return [collector, Feature(start=partial(kerberos.prepare, keys))] if keys else [collector]
+    features = [collector, Feature(memory.start, memory.stop, metrics=[memory.metrics])]
+    return [*features, Feature(start=partial(kerberos.prepare, keys))] if keys else features
 
 
 def admin_listener(operators: OperatorListeners, router: Router) -> Feature:

@@ -17,7 +17,15 @@ from znoded.backup.routes import Backup
 from znoded.backup.schedule import Schedule
 from znoded.config import Config
 from znoded.daemon.admin_routes import front_end_handlers, member_router
-from znoded.daemon.common_features import Workers, admin_listener, native_api, process_features, proxy_port, slow_log
+from znoded.daemon.common_features import (
+    Workers,
+    admin_listener,
+    memory_monitor,
+    native_api,
+    process_features,
+    proxy_port,
+    slow_log,
+)
 from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Hosting, Role
 from znoded.daemon.native_api import reads_of
@@ -37,6 +45,7 @@ from znoded.member.start_marker import StartMarker
 from znoded.member.status import ReplicaStatus
 from znoded.member.tree_machine import TreeMachine
 from znoded.member.volume_watch import VolumeWatch
+from znoded.member.voter_memory import VoterMemory
 from znoded.migrate.first_start import take_over_zookeeper_data
 from znoded.migrate.in_place.handover import BoardAccess, Handover
 from znoded.migrate.in_place.routes import InPlace
@@ -114,7 +123,7 @@ def assemble_member(
     replica_status = ReplicaStatus(replica, state, availability, front_end.listeners, front_end.feed, cluster_proxies)
 
     application: Application = Application(
-        TreeMachine(state.tree, apply_batch, front_end.load, replica.standalone),
+        TreeMachine(state.tree, apply_batch, front_end.load, replica.standalone, config),
         Leadership(
             config,
             state.tree,
@@ -162,9 +171,12 @@ def member_features(
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
     api, api_connections = native_api(member)
     moves = Moves(reads_of(member), member.moves, replica.propose, lambda: replica.directory.meta.cell)
+    memory = memory_monitor(process, [member])
+    voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.room_bytes)
     features = [
         Feature(start=partial(take_over_zookeeper_data, config, reactor)),
         *workers.around([member], member.start, api_connections),
+        Feature(voter_memory.start, voter_memory.stop),
         Feature(start=access.create_token, routes=[Leader(reads_of(member), replica), moves]),
         _migration(member),
         _backups(member),
@@ -174,7 +186,7 @@ def member_features(
         api,
     ]
     first = [
-        *process_features(process),
+        *process_features(process, memory),
         *([*_while_starting(process, replica), *beside(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))

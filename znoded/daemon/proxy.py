@@ -11,7 +11,15 @@ from twisted.logger import Logger
 from znoded.admin.listeners import OperatorListeners
 from znoded.config import Config
 from znoded.daemon.admin_routes import proxy_router
-from znoded.daemon.common_features import Workers, admin_listener, native_api, process_features, proxy_port, slow_log
+from znoded.daemon.common_features import (
+    Workers,
+    admin_listener,
+    memory_monitor,
+    native_api,
+    process_features,
+    proxy_port,
+    slow_log,
+)
 from znoded.daemon.features import Feature, metrics_of
 from znoded.daemon.front_end import FrontEnd, Hosting, Role
 from znoded.daemon.service import Process
@@ -158,7 +166,11 @@ def proxy_features(
     hosting = replace(workers.hosting(), on_listening=partial(process.supervisor.started, "waiting for an upstream"))
     proxy = assemble_proxy(config, reactor, own_keys, hosting=hosting).front_end
     api, api_connections = native_api(proxy)
-    first = [*process_features(process), Feature(may_wait=lambda: True), *beside(proxy)]
+    first = [
+        *process_features(process, memory_monitor(process, [proxy])),
+        Feature(may_wait=lambda: True),
+        *beside(proxy),
+    ]
     features = [
         *workers.around([proxy], proxy.start, api_connections),
         slow_log(reactor, lambda: measured_requests(proxy.stats, config)),

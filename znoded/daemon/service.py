@@ -16,11 +16,13 @@ from twisted.python.failure import Failure
 
 from znoded.config import Config
 from znoded.config.checks import listeners
+from znoded.config.memory import fitted, process_count
 from znoded.config.values import place_of
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
 from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
 from znoded.net.garbage_collection import GarbageCollection
+from znoded.net.memory import MemoryLimit, process_limit, share_one_heap
 from znoded.net.process import ProcessService
 from znoded.net.reactor import set_up_reactor
 from znoded.net.reactor_types import Reactor
@@ -35,6 +37,7 @@ SWITCH_INTERVAL_S = 0.0001
 
 def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], Service]) -> MultiService:
     """The top service of the process, with the one that `make(reactor, supervisor)` gives."""
+    share_one_heap()
     reactor = set_up_reactor()
     reactor.callWhenRunning(exit_on_fatal_errors)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
@@ -68,6 +71,8 @@ class Process:
     failed: Callable[[Failure], None]
     #: Logs the reason, stops all features, and starts new ones within the process.
     restart: Callable[[str], None]
+    #: What it has now; None with `limits.memory_bytes = 0`. May raise OSError.
+    memory_limit: Callable[[], MemoryLimit | None]
 
 
 @final
@@ -106,13 +111,21 @@ class ServerService(Service):
             self._starting.addErrback(self._failed)
 
     async def _start(self) -> None:
-        process = Process(self._config, self._reactor, self._supervisor, self._garbage, self._failed, self._restart)
+        limit = self._memory_limit()
+        config = fitted(self._config, limit.size_bytes) if limit else self._config
+        process = Process(
+            config, self._reactor, self._supervisor, self._garbage, self._failed, self._restart, self._memory_limit
+        )
         self._features = self._assemble(process)
         await start_features(self._features)
         self._garbage.freeze()
         for line in (line for feature in reversed(self._features) for line in feature.announce()):
             log.info("{line}", line=line)
         self._supervisor.started("running")
+
+    def _memory_limit(self) -> MemoryLimit | None:
+        stated_bytes = self._config.limits.memory_bytes
+        return None if stated_bytes == 0 else process_limit(process_count(self._config), stated_bytes)
 
     def _failed(self, failure: Failure) -> None:
         """Errors of the system and those with a class of their own say what is wrong; any other needs its traceback."""

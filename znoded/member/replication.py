@@ -10,13 +10,14 @@ from twisted.logger import Logger
 
 from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_door
 from znoded.config import Config
+from znoded.config.memory import buffer_bytes
 from znoded.member.membership import configured_roster
 from znoded.net.reactor_types import Reactor
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.options import CellOptions, founding_table
+from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, CellOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
 
@@ -47,6 +48,7 @@ def cell_options(config: Config) -> CellOptions:
         election_ms=cell.election_ms,
         log_tail_bytes=cell.log_tail_bytes,
         batch_delays=config.batch_delays,
+        log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
     )
 
 

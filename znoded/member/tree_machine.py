@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from znoded.config import Config
+from znoded.config.memory import process_count, tree_room_bytes
 from znoded.member.offline_tree import OfflineTree
+from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES, find_damage
 from znoded.tree.tables import NODES, ReadTable, digest_input, take_everything
 from znoded.tree.tree import Tree
@@ -23,11 +26,14 @@ class TreeMachine:
         apply_batch: Callable[[int, list[bytes]], None],
         load: Callable[[ReadTable], None],
         standalone: bool,
+        config: Config,
     ) -> None:
         self._tree = tree
         self._apply_batch = apply_batch
         self._load = load
         self._standalone = standalone
+        memory_bytes = (config.limits.memory_bytes or memory.NO_LIMIT) // process_count(config)
+        self._room_bytes = tree_room_bytes(config, memory_bytes)
 
     @property
     def level(self) -> int:
@@ -45,10 +51,15 @@ class TreeMachine:
         if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced
             self._tree.history.pack_ahead()
 
-    @staticmethod
-    def read_ahead(read_table: ReadTable) -> ReadTable:
-        """Of all tables that of the znodes is the one that takes long."""
-        nodes: Any = dict(read_table(NODES))  # which a dict is made of faster than of its items
+    def read_ahead(self, read_table: ReadTable) -> ReadTable:
+        """Of all tables that of the znodes is the one that takes long. It is left to `load` if both do not fit."""
+        nodes: Any = {}  # which a dict is made of faster than of its items
+        spare_bytes = self._room_bytes - memory.estimate(self._tree)
+        for path, node in read_table(NODES):
+            spare_bytes -= len(path) + len(node) + memory.ZNODE_BYTES
+            if spare_bytes < 0:
+                return read_table
+            nodes[path] = node
         return lambda table: nodes if table == NODES else read_table(table)
 
     def load(self, read_table: ReadTable) -> None:

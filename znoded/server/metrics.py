@@ -20,6 +20,7 @@ from znoded.server.resumes import Resumes
 from znoded.server.sessions import SessionTracker
 from znoded.status.server_status import node_count
 from znoded.status.stats import ServerStats
+from znoded.tree import memory
 from znoded.tree.keyspace import NO_LIMIT
 from znoded.tree.tree import Tree
 from znoded.watches.table import Watches
@@ -31,7 +32,7 @@ COUNT_GOOD_FOR = 100
 #: The keys of `[limits]` that a client can run into. A session timeout out of range is negotiated, not refused.
 COUNTED_LIMITS = tuple(each.name for each in fields(Limits) if not each.name.startswith("session_timeout_"))
 #: The tree enforces these, so the parent counts the hits of all clients when it applies their writes.
-TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED))
+TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED)) | {"memory_bytes"}
 
 
 def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metric]:
@@ -124,6 +125,9 @@ class TreeMetrics:
         yield gauge("keyspace_bytes", tree.keyspace_bytes, "bytes", "Size of the tree, as its limit counts it", PARENT)
         yield gauge("keyspace_limit_bytes", limit_bytes, "bytes", "limits.keyspace_bytes in force; 0 for none", PARENT)
         yield counter("keyspace_refusals", tree.keyspace_refusals, "writes", "Refused for that limit", PARENT)
+        limit_bytes = tree.memory_limit_bytes if tree.voter_memory else 0
+        yield gauge("tree_memory_bytes", memory.estimate(tree), "bytes", "Estimated memory of the tree", PARENT)
+        yield gauge("tree_memory_limit_bytes", limit_bytes, "bytes", "What the smallest voter has for it", PARENT)
         yield gauge("feature_level", int(tree.level), "", "The feature level of the cluster", PARENT)
         yield gauge("history_bytes", tree.history.size_bytes, "bytes", "Size of the history", PARENT)
         yield gauge("history_oldest_revision", tree.history.oldest, "revision", "The oldest that can be read", PARENT)

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from znoded.config import Config
+from znoded.config.memory import buffer_bytes
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.wall_clock import wall_ms
 from znoded.server.admission import Admission, Occupancy
@@ -26,7 +27,8 @@ def tree_options(config: Config) -> TreeOptions:
         ttl_nodes=config.tree.ttl_nodes,
         enforce_quota=config.tree.enforce_quota,
         reconfig=config.tree.reconfig,
-        history_bytes=config.history.bytes,
+        history_bytes=buffer_bytes(config, config.history.bytes) if config.is_proxy else config.history.bytes,
+        history_memory_bytes=buffer_bytes(config, TreeOptions().history_memory_bytes),
         history_retention_ms=config.history.retention_ms,
         children_bytes=config.limits.children_bytes,
         acl_entries=config.limits.acl_entries,

@@ -3,7 +3,7 @@
 The estimate is `Tree.keyspace_bytes` plus `Tree.overhead_bytes`. Its constants cover CPython's objects and hash tables
 at their emptiest. They decide which writes are refused, so changing one needs a new feature level.
 
-    SET_MEMORY    from feature level 5: pairs of byte member number, long bytes for the tree, up to the end
+    SET_MEMORY    from feature level 5: long term, then pairs of byte member number, long bytes for the tree
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls
 from znoded.tree.commands import SET_MEMORY, encode_command
 from znoded.tree.refusal import Refused
@@ -65,14 +66,16 @@ def load(tree: Tree, encoded: bytes) -> None:
     tree.memory_limit_bytes = min(tree.voter_memory.values(), default=NO_LIMIT)
 
 
-def command(time_ms: int, voter_memory: Mapping[int, int]) -> bytes:
-    return encode_command(time_ms, 0, 0, 0, SET_MEMORY, b"", encode(voter_memory))
+def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
+    """Of no effect after `term`: the next leader may know better."""
+    return encode_command(time_ms, 0, 0, 0, SET_MEMORY, b"", LONG.pack(term) + encode(voter_memory))
 
 
 def set_memory(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     """The internal op SET_MEMORY."""
     if tree.level < Level.HEALING:
         raise Refused(ErrorCode.UNIMPLEMENTED)
-    if len(record) % _VOTER.size:
+    if len(record) % _VOTER.size != LONG.size:
         raise Refused(ErrorCode.MARSHALLING_ERROR)
-    load(tree, record)
+    if LONG.unpack_from(record)[0] == tree.term:
+        load(tree, record[LONG.size :])

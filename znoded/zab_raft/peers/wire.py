@@ -67,6 +67,8 @@ class FrameKind(IntEnum):
     APPLICANT = 24
     #: A `Verdict` of the leader.
     DIGEST_VERDICT = 25
+    #: Bytes, for the leader: the memory that the sender has for the tree.
+    MEMORY = 30
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -79,9 +81,10 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.PROXIES: Level.TENANT_MOVES,
     FrameKind.APPLICANT: Level.SAFETY,
     FrameKind.DIGEST_VERDICT: Level.SAFETY,
+    FrameKind.MEMORY: Level.HEALING,
 }
 #: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
-TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED})
+TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})
 
 
 class Forward(NamedTuple):

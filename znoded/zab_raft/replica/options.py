@@ -18,6 +18,7 @@ APPLYING_BYTES = 1 << 17
 STANDALONE_APPLYING_BYTES = 1 << 20
 #: Who streams a snapshot gives it up sooner, and tells the core; this is for a stream that nobody tells of.
 SNAPSHOT_MS = 30_000
+LOG_BACKLOG_BYTES = 32 << 20
 
 
 def founding_table(roster: Membership) -> Table:
@@ -44,7 +45,7 @@ class CellOptions:
     election_ms: int = 1_000
     log_tail_bytes: int = 32 << 20
     batch_delays: bool = True
-    log_backlog_bytes: int = 32 << 20
+    log_backlog_bytes: int = LOG_BACKLOG_BYTES
 
     @property
     def standalone(self) -> bool:

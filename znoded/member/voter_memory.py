@@ -1,0 +1,69 @@
+"""Members report their memory for the tree to the leader, which keeps that of the voters in the log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.task import LoopingCall
+
+from znoded.feature_level import Level
+from znoded.net.reactor_types import Reactor
+from znoded.net.wall_clock import wall_ms
+from znoded.tree import memory
+from znoded.tree.tree import Tree
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.replica import Replica
+
+REPORT_INTERVAL_S = 0.5
+_REPORT_BYTES = 7
+
+
+class VoterMemory:
+    """A voter's figure stays in the tree, whoever leads, until it reports another or is no longer a voter.
+
+    `room_bytes()` is this member's; 0 sets no limit.
+    """
+
+    def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, room_bytes: Callable[[], int]) -> None:
+        self._tree = tree
+        self._replica = replica
+        self._room_bytes = room_bytes
+        #: By member number, what was reported in `_term`.
+        self._reports: dict[int, int] = {}
+        self._term = 0
+        self._proposed: dict[int, int] | None = None
+        self._timer = LoopingCall(self._report)
+        self._timer.clock = reactor
+        replica.bus.on(FrameKind.MEMORY, self._reported)
+
+    def start(self) -> None:
+        """The member has started."""
+        self._timer.start(REPORT_INTERVAL_S)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+
+    def _report(self) -> None:
+        self._replica.bus.send(FrameKind.MEMORY, self._room_bytes().to_bytes(_REPORT_BYTES))
+
+    def _reported(self, raft_id: int, report: bytes) -> None:
+        replica, tree = self._replica, self._tree
+        if not replica.leads or tree.level < Level.HEALING or len(report) != _REPORT_BYTES:
+            return
+        if self._term != replica.term:
+            self._term, self._reports, self._proposed = replica.term, {}, None
+        if replica.standalone:
+            numbers, voters = {raft_id: replica.leader}, {raft_id}
+        else:
+            numbers = {each: member.number for each, member in replica.roster.members.items()}
+            voters = set(replica.roster.voters)
+        if raft_id in numbers:
+            self._reports[numbers[raft_id]] = int.from_bytes(report)
+        known = tree.voter_memory | self._reports
+        wanted = {numbers[each]: size for each in voters if (size := known.get(numbers[each]))}
+        if self._proposed == tree.voter_memory:
+            self._proposed = None
+        is_due = self._proposed is None and wanted != tree.voter_memory
+        if is_due and replica.propose([memory.command(wall_ms(), replica.term, wanted)]):
+            self._proposed = wanted

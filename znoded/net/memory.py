@@ -1,0 +1,89 @@
+"""How much memory the system gives this process: its cgroup, its resource limits and the machine."""
+
+from __future__ import annotations
+
+import os
+import re
+import resource
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+#: By the type of the file system. Above memory.high a process without swap all but stands still.
+_LIMIT_FILES = {"cgroup2": ("memory.max", "memory.high"), "cgroup": ("memory.limit_in_bytes",)}
+#: In version 1 it covers the ancestors that a container cannot see.
+_INHERITED = re.compile(r"^hierarchical_memory_limit (\d+)$", re.MULTILINE)
+_M_ARENA_MAX = -8
+
+
+class MemoryLimit(NamedTuple):
+    """`source` is what messages call it."""
+
+    size_bytes: int
+    source: str
+
+
+def process_limit(processes: int, stated_bytes: int | None = None, root: Path = Path("/")) -> MemoryLimit:
+    """What each process of a server has. They share the machine and the cgroup, or `stated_bytes` in place of both.
+
+    Raises OSError if a file cannot be read for now, as when no descriptor is free.
+    """
+    if stated_bytes:
+        shared = [MemoryLimit(stated_bytes, "limits.memory_bytes")]
+    else:
+        shared = [MemoryLimit(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), "the machine's RAM")]
+        shared += (MemoryLimit(size_bytes, "the cgroup's limit") for size_bytes in _cgroup_limits(root))
+    size_bytes, source = min(shared)
+    share = MemoryLimit(size_bytes // processes, source + (f", shared by {processes} processes" * (processes > 1)))
+    return min([share, *_resource_limits(root)])
+
+
+def _resource_limits(root: Path) -> Iterator[MemoryLimit]:
+    if (data_bytes := resource.getrlimit(resource.RLIMIT_DATA)[0]) != resource.RLIM_INFINITY:
+        yield MemoryLimit(data_bytes, "ulimit -d")
+    if (space_bytes := resource.getrlimit(resource.RLIMIT_AS)[0]) != resource.RLIM_INFINITY:
+        sizes_kib = dict(re.findall(r"^(Vm\w+):\s+(\d+) kB", _read(root / "proc/self/status"), re.MULTILINE))
+        mapped_bytes = (int(sizes_kib.get("VmSize", 0)) - int(sizes_kib.get("VmData", 0))) << 10
+        yield MemoryLimit(max(space_bytes - mapped_bytes, 0), "ulimit -v, less the mapped files")
+
+
+def _cgroup_limits(root: Path) -> Iterator[int]:
+    """Of the process' cgroup and of all its ancestors."""
+    groups = {}
+    for controllers, group in re.findall(r"^\d+:([^:]*):(.*)$", _read(root / "proc/self/cgroup"), re.MULTILINE):
+        if not controllers or "memory" in controllers.split(","):
+            groups["cgroup" if controllers else "cgroup2"] = PurePosixPath(group)
+    mounts = r"^(?:\S+ ){3}(\S+) (\S+) .* - (cgroup2?) \S* (\S+)$"
+    for top, mount_point, kind, options in re.findall(mounts, _read(root / "proc/self/mountinfo"), re.MULTILINE):
+        if kind not in groups or (kind == "cgroup" and "memory" not in options.split(",")):
+            continue
+        top, group = _unescaped(top), groups[kind]
+        if not group.is_relative_to(top) or ".." in group.parts:
+            continue  # a mount of another part of the hierarchy
+        directory, below = root / _unescaped(mount_point).lstrip("/"), group.relative_to(top)
+        for each in (below, *below.parents):
+            texts = [_read(directory / each / name).strip() for name in _LIMIT_FILES[kind]]
+            yield from (int(text) for text in texts if text.isdecimal())
+        if kind == "cgroup":
+            yield from map(int, _INHERITED.findall(_read(directory / below / "memory.stat")))
+
+
+def _unescaped(path: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)
+
+
+def _read(path: Path) -> str:
+    """Empty for a file that this system does not have, or hides."""
+    try:
+        return os.fsdecode(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return ""
+
+
+def share_one_heap() -> None:
+    """With glibc, let all threads allocate from one arena, so that what one has freed is of use to the others."""
+    with suppress(ImportError, OSError, AttributeError):
+        import ctypes
+
+        ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)

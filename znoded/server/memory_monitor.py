@@ -1,0 +1,87 @@
+"""Follows the memory limit of a process, and warns when its trees come near it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from znoded.config import Config
+from znoded.config.memory import tree_room_bytes
+from znoded.config.schema import MIB
+from znoded.metrics.metric import PARENT, Metric, gauge
+from znoded.net.memory import MemoryLimit
+from znoded.net.reactor_types import Reactor
+from znoded.tree import keyspace, memory
+from znoded.tree.tree import Tree
+
+log = Logger()
+
+INTERVAL_S = 2.0
+#: A limit that changes by less than this share counts as unchanged.
+LEAST_CHANGE = 0.02
+#: The shares of the tree's room from which the log warns, and below which it is ready to warn again.
+WARNING_SHARE, CALM_SHARE = 0.8, 0.7
+
+
+class MemoryMonitor:
+    """`read_limit()` gives the memory of this process, or None if that is not to be looked at. It may raise OSError."""
+
+    def __init__(
+        self, config: Config, reactor: Reactor, read_limit: Callable[[], MemoryLimit | None], trees: Sequence[Tree]
+    ) -> None:
+        self._config = config
+        self._read_limit = read_limit
+        self._trees = trees
+        self._limit: MemoryLimit | None = None
+        self._has_warned = False
+        self._timer = LoopingCall(self._look)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._timer.start(INTERVAL_S)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+
+    @property
+    def room_bytes(self) -> int:
+        """What the trees may take here; 0 if that is not known."""
+        return tree_room_bytes(self._config, self._limit.size_bytes) if self._limit else 0
+
+    def metrics(self) -> Iterator[Metric]:
+        limit_bytes = self._limit.size_bytes if self._limit else 0
+        yield gauge("memory_limit_bytes", limit_bytes, "bytes", "Memory of each process; 0 if switched off", PARENT)
+        yield gauge("memory_room_bytes", self.room_bytes, "bytes", "The part of it for the tree", PARENT)
+        yield gauge("memory_used_bytes", self._used_bytes(), "bytes", "Estimated memory of the trees here", PARENT)
+
+    def _used_bytes(self) -> int:
+        return sum(map(memory.estimate, self._trees))
+
+    def _look(self) -> None:
+        with suppress(OSError):  # the last reading stays
+            limit, before = self._read_limit(), self._limit
+            if limit and (not before or abs(limit.size_bytes - before.size_bytes) > before.size_bytes * LEAST_CHANGE):
+                self._limit = limit
+                self._log_limit(limit)
+        share = self._used_bytes() / self.room_bytes if self._limit else 0
+        if share >= WARNING_SHARE and not self._has_warned:
+            log.warn(
+                "the tree takes {share:.0%} of the {room} MiB of memory that it has here. At 100% a voter has writes "
+                "refused, and a learner or proxy may run out of memory: delete znodes, or add memory",
+                share=share,
+                room=self.room_bytes // MIB,
+            )
+        self._has_warned = share >= (CALM_SHARE if self._has_warned else WARNING_SHARE)
+
+    def _log_limit(self, limit: MemoryLimit) -> None:
+        setting = self._config.limits.keyspace_bytes
+        text = "{size} MiB of memory ({source}) leave {room} MiB for the tree"
+        figures = {"size": limit.size_bytes // MIB, "source": limit.source, "room": self.room_bytes // MIB}
+        if (keyspace.DEFAULT_LIMIT_BYTES if setting is None else setting) > self.room_bytes:
+            log.warn(text + ", which is less than limits.keyspace_bytes allows", **figures)
+        else:
+            log.info(text, **figures)
