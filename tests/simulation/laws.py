@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger, LogLevel
 
+from tests.simulation.busy import busy_laws
 from tests.simulation.reference import ObservedTree
 from tests.simulation.snapshot_streams import STREAM_LAWS
 from tests.zab_raft.core.history import require
@@ -65,6 +66,7 @@ def simulated(simulation: Simulation) -> Iterator[None]:
         (downstream, "QUEUE_MARGIN_BYTES", 4_000),
         (proposals, "WINDOW_BYTES", simulation.proxies.window_bytes),
         *STREAM_LAWS,
+        *busy_laws(simulation),
     ]
     gc.collect()
     gc.disable()

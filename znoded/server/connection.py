@@ -14,7 +14,7 @@ import struct
 import sys
 import typing
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import IntEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -108,7 +108,7 @@ class RequestHandler(typing.Protocol):
 
     kept_bytes_limit: int
 
-    def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None: ...
+    def serve(self, received: Received, *, turn: Hashable = None) -> None: ...
 
     def oversized(self, connection: ClientConnection, xid: int) -> None: ...
 

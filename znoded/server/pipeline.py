@@ -146,7 +146,7 @@ class Pipeline:
 
         `confirmed`: all that was committed when it was received is applied here. Else it was received just now.
         `held_s`: how long it waited for that confirmation, and in the queue.
-        `turn`: the lane of the queue in which it has waited.
+        `turn`: where it has waited. Its first request is not queued again, unless it is long and that was another lane.
         """
         clock = self._scheduler.clock
         ends_s = clock() + self._scheduler.left_s

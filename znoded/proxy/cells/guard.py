@@ -94,7 +94,7 @@ class Guard:
     def _go_on(self, unconfirmed: list[Cell], connection: ClientConnection) -> None:
         if connection.state is OPEN and connection.kept:
             self._confirmed = connection, unconfirmed
-            connection.server.pipeline.serve([(connection, connection.take_kept())])
+            connection.server.pipeline.serve([(connection, connection.take_kept())], turn="cells")
             self._confirmed = None
             connection.go_on()
 
