@@ -40,7 +40,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "client sent away for lag", "connection kept at a change", "one-way link", "large frames lost",
         "stalled peer connection", "stalled client connection", "stalled proxy connection",
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
-        "wipe", "resize by command", "standalone", "given-up member is told",
+        "wipe", "resize by command", "standalone", "given-up member is told", "request queued",
     }  # fmt: skip
     assert wanted <= reached.keys()
 
