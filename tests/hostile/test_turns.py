@@ -138,15 +138,18 @@ def test_a_burst_of_lists_delays_no_turn_and_no_small_request(house: House) -> N
     assert all(each.replies() == [(7, 0)] for each in listers)
 
 
-def test_a_small_request_that_finds_the_budget_spent_overtakes_the_lists(house: House) -> None:
-    bystander, listers = house.client(), [house.client() for _ in range(50)]
+@pytest.mark.parametrize("large", [get_children(7, b"/wide"), get_data(7, b"/big"), get_data(7, b"/") * 1000], ids=len)
+def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(house: House, large, monkeypatch) -> None:
+    bystander, others = house.client(), [house.client() for _ in range(50)]
+    bystander.send(create(1, b"/big", bytes(500_000)))
     fill(house, bystander)
-    for each in listers:
-        receive(each, get_children(7, b"/wide"))
+    monkeypatch.setattr(house.member.pipeline, "_settle", slowed(house, house.member.pipeline._settle))
+    for each in others:
+        receive(each, large)
     receive(bystander, get_data(1, b"/"))
     assert xids(bystander) == []
-    next_round(house)
-    next_round(house)
+    for _ in range(3):
+        next_round(house)
     assert xids(bystander) == [1]
 
 

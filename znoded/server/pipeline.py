@@ -71,9 +71,8 @@ NOT_READ_ONLY = CHANGES | {SYNC}
 WAITS_ALONE = ops_with(Trait.WAITS_ALONE)
 #: Reads whose answers may be large, with the path in front.
 LARGE_READS = ops_with(Trait.LARGE)
-#: Those of them that are made entry by entry, and the size of an answer from which that counts as long.
+#: Those of them that are made entry by entry.
 LISTS = LARGE_READS - NODE_READS
-LONG_LIST_BYTES = 8 * 1024
 MAY_BE_LONG = WAITS_ALONE | LISTS
 #: A connection with more to be served than this does not wait in the same lane as those with little.
 BULK_BYTES = 2048
@@ -82,6 +81,8 @@ READS_BEHIND_WRITES = 20_000
 #: So much of an answer takes as long as one small read.
 LIST_BYTES_PER_READ = 512
 DATA_BYTES_PER_READ = 4096
+#: A read that takes as long as so many small ones is long.
+LONG_COST = 16
 #: A turn that is so far over its budget answers no list that has grown much while it was queued behind a write.
 MAX_OVERRUN_S = 0.25
 
@@ -358,9 +359,7 @@ class Pipeline:
         if connection.is_own:
             return None  # it is part of an HTTP request, which has had its turn
         has_turn = turn is not None and not start
-        if op in WAITS_ALONE or (
-            op in LISTS and self._answer_bytes(connection, op, data[start + 12 : end]) > LONG_LIST_BYTES
-        ):
+        if op in WAITS_ALONE or self._cost_of(connection, op, data, start, end) > LONG_COST:
             must_wait = is_late or self._scheduler.is_waiting(op)
             return op if must_wait and not (has_turn and turn == op) else None
         if has_turn or not is_late:
@@ -376,11 +375,16 @@ class Pipeline:
             return op in WAITS_ALONE
         own_writes = max(connection.sequence - connection.answered_sequence, 1)
         reads = len(connection.waiting()) - own_writes + 1
+        cost = reads * self._cost_of(connection, op, data, start, end)
+        return cost * self._backend.outstanding > READS_BEHIND_WRITES * own_writes
+
+    def _cost_of(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> int:
+        """About how many small reads take as long as the request in `data[start:end]`."""
         if op in LISTS:
-            reads *= 1 + self._answer_bytes(connection, op, data[start + 12 : end]) // LIST_BYTES_PER_READ
-        elif op in LARGE_READS:
-            reads *= 1 + len(self._tree.nodes.get(data[start + 16 : end - 1], b"")) // DATA_BYTES_PER_READ
-        return reads * self._backend.outstanding > READS_BEHIND_WRITES * own_writes
+            return 1 + self._answer_bytes(connection, op, data[start + 12 : end]) // LIST_BYTES_PER_READ
+        if op in LARGE_READS:
+            return 1 + len(self._tree.nodes.get(data[start + 16 : end - 1], b"")) // DATA_BYTES_PER_READ
+        return 1
 
     def _try_watch(self, connection: ClientConnection, path: bytes) -> bool:
         """Set the watch of a read on the fast path. False, and nothing done, if `Answers` might refuse it."""
@@ -486,7 +490,7 @@ class Pipeline:
                 answer_bytes = self._answer_bytes(connection, op, record)
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
                 if op in LISTS and connection.pending:
-                    send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_LIST_BYTES)
+                    send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_COST * LIST_BYTES_PER_READ)
             self._in_turn(connection, PING_XID if op == Op.PING else xid, send, record)
         elif op == Op.AUTH:
             self._auth(connection, xid, record)
