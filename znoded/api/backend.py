@@ -7,12 +7,13 @@ from typing import NamedTuple, Protocol
 from znoded.api import errors
 from znoded.api.items import Fields
 from znoded.api.read_errors import named_errors
-from znoded.api.waiting import PATIENCE_S, Waiting
-from znoded.http.reads import Reads
+from znoded.api.waiting import PATIENCE_S, WAKE_LANE, Waiting
+from znoded.http.reads import READ_LANE, Reads
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
 from znoded.net.http import LimitedRequest
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduled import scheduled
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend as Log
 from znoded.server.limiter import Limiter
@@ -109,17 +110,17 @@ class Backend:
         with named_errors():
             self.reads.require_role(path, identities)
 
-    async def fresh(self) -> None:
+    async def fresh(self, lane: str = READ_LANE) -> None:
         """Return when all that was committed before is applied here. Raises not_leader."""
         with named_errors():
-            await self.reads.barrier(PATIENCE_S)
+            await self.reads.barrier(PATIENCE_S, lane=lane)
 
     async def require_session(self, session_id: int) -> None:
         """Return when the leader has confirmed that the session lives, and has all reports of it from here.
 
         Raises session_expired, not_leader and outcome_unknown.
         """
-        await self.fresh()
+        await self.fresh(WAKE_LANE)  # a keep-alive does not wait behind other clients' reads
         if (live := self.state.sessions.get(session_id)) is not None:
             # A standalone server has no read index to wait for, and may be writing the expiry.
             await self.waiting.until(lambda: not live.closing or session_id not in self.tree.sessions)
@@ -142,7 +143,7 @@ class Backend:
         if not self.log.writable:
             raise errors.disk_full() if self.availability.serving else errors.stopping()
         try:
-            written = await self._session.write(record, encoded)
+            written = await scheduled(self.reactor, self._session.write(record, encoded), WAKE_LANE)
         except Busy:
             raise errors.busy() from None
         except NotWritten:

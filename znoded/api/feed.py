@@ -29,6 +29,7 @@ from znoded.api.items import text_of
 from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
+from znoded.net.scheduler import scheduler_of
 from znoded.tree.history.history import Change, Compacted
 from znoded.tree.history.segment import Unreadable
 
@@ -138,7 +139,11 @@ class Feed:
     def _run_later(self) -> None:
         if not self._is_running:
             self._is_running = True
-            self.backend.reactor.callLater(0, self._run)
+            self._schedule(0, self._run)
+
+    def _schedule(self, delay_s: float, step: Callable[[], None]) -> None:
+        reactor = self.backend.reactor
+        reactor.callLater(delay_s, scheduler_of(reactor).run, step, self)
 
     def _run(self) -> None:
         """One turn: write to the streams that stand in front."""
@@ -194,7 +199,7 @@ class Feed:
             group.changed(self.position)
         if self.position < self.backend.revision and not (self._is_held_up or self._is_advancing_later):
             self._is_advancing_later = True
-            self.backend.reactor.callLater(wait_s, self._go_on)
+            self._schedule(wait_s, self._go_on)
 
     def _follow_moves(self) -> None:
         """A tenant's znodes go and come without changes in the history, so their streams cannot go on."""

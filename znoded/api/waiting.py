@@ -12,6 +12,8 @@ from twisted.python.failure import Failure
 
 from znoded.api import errors
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduled import scheduled
+from znoded.net.scheduler import scheduler_of
 from znoded.server.subscribers import Subscribers
 from znoded.tree.tree import Tree
 
@@ -21,6 +23,8 @@ log = Logger()
 PATIENCE_S = 10.0
 #: How soon it asks again for a leader that was not there.
 RETRY_S = 0.05
+#: The scheduler's lane for requests that go on after a wait.
+WAKE_LANE = "API waits"
 
 
 def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
@@ -54,7 +58,7 @@ class Waiting:
 
     async def sleep(self, time_s: float) -> None:
         """Return after so long."""
-        await deferLater(self._reactor, time_s)
+        await scheduled(self._reactor, deferLater(self._reactor, time_s), WAKE_LANE)
 
     async def until(self, holds: Callable[[], bool]) -> None:
         """Return when this holds after some command was applied. Raises outcome_unknown if that takes too long."""
@@ -64,7 +68,7 @@ class Waiting:
         self._until[done] = holds
         done.addTimeout(PATIENCE_S, self._reactor)
         try:
-            await done
+            await scheduled(self._reactor, done, WAKE_LANE)
         except TimeoutError:
             raise errors.outcome_unknown() from None
         finally:
@@ -79,7 +83,7 @@ class Waiting:
             self._gone.setdefault(path, {})[done] = None
         done.addTimeout(max(timeout_s, 0), self._reactor)
         try:
-            await done
+            await scheduled(self._reactor, done, WAKE_LANE)
         except TimeoutError:
             return False
         finally:
@@ -125,12 +129,12 @@ class Waiting:
     def _applied(self) -> None:
         if not self._is_waking:
             self._is_waking = True
-            self._reactor.callLater(0, self._wake)
+            self._reactor.callLater(0, scheduler_of(self._reactor).run, self._wake, self)
 
     def _wake(self) -> None:
         self._is_waking = False
         for done, holds in list(self._until.items()):
-            if holds() and self._until.pop(done, None) is not None:
+            if not done.called and holds() and self._until.pop(done, None) is not None:
                 done.callback(None)
         nodes = self._tree.nodes
         for path in [path for path in self._gone if path not in nodes]:

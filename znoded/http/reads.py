@@ -10,11 +10,12 @@ from http import HTTPStatus
 from itertools import islice
 from typing import Any, Protocol, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredLock, TimeoutError
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.task import deferLater
 
 from znoded.http.errors import RouteError, unavailable
+from znoded.net.reactor_types import Reactor
+from znoded.net.scheduled import scheduled
 from znoded.tree.acl import READ, Acls, Identities, allowed
 from znoded.tree.history.history import Compacted, FutureRevision, PastNode
 from znoded.tree.history.segment import Unreadable
@@ -31,6 +32,8 @@ SLICE = 2_000
 SLICE_ZNODES = 100
 #: Of so many znodes the sorted children are kept for the next page.
 PARENTS = 4
+#: The scheduler's lanes. A read that has only begun does not wait behind the slices of long ones.
+READ_LANE, SLICE_LANE = "HTTP reads", "HTTP slices"
 #: Sorts after every name: no UTF-8 text has this byte.
 _LAST_NAME = b"/\xff"
 
@@ -54,18 +57,21 @@ class Serving(Protocol):
 class Reads:
     """The reads of one listener. They raise RouteError, and none holds the reactor for long."""
 
-    def __init__(self, tree: Tree, availability: Serving, gate: ReadIndex | None, clock: IReactorTime) -> None:
+    def __init__(self, tree: Tree, availability: Serving, gate: ReadIndex | None, clock: Reactor) -> None:
         self.tree = tree
         self.clock = clock
         self._availability = availability
         self._gate = gate
         #: Sorted children, with the revision since which they may have changed.
         self._sorted: OrderedDict[bytes, tuple[int, Sequence[bytes]]] = OrderedDict()
-        self._sorting: dict[bytes, DeferredLock] = {}
+        #: The znodes whose children are being sorted, with the readers that wait for the result.
+        self._sorting: dict[bytes, list[Deferred[None]]] = {}
 
     # ---- waiting
 
-    async def barrier(self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False) -> None:
+    async def barrier(
+        self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False, lane: str = READ_LANE
+    ) -> None:
         """Return when all that was committed before is applied here. A serializable read only needs a tree."""
         deadline_s = self.clock.seconds() + timeout_s
         if not self._availability.serving:
@@ -74,16 +80,17 @@ class Reads:
             return
         if not self._availability.turns_clients_away:
             while self.clock.seconds() < deadline_s:
-                if self._gate is None or await self._is_confirmed(self._gate, deadline_s):
+                if self._gate is None or await self._is_confirmed(self._gate, deadline_s, lane):
                     return
                 await self.pause(min(RETRY_S, max(deadline_s - self.clock.seconds(), 0)))
         raise unavailable("this member has no leader, or has not caught up")
 
-    async def _is_confirmed(self, gate: ReadIndex, deadline_s: float) -> bool:
+    async def _is_confirmed(self, gate: ReadIndex, deadline_s: float, lane: str) -> bool:
         done: Deferred[bool] = Deferred()
         gate.confirm(lambda is_confirmed: None if done.called else done.callback(is_confirmed))
+        done.addTimeout(max(deadline_s - self.clock.seconds(), 0), self.clock)
         try:
-            return await done.addTimeout(max(deadline_s - self.clock.seconds(), 0), self.clock)
+            return await scheduled(self.clock, done, lane) and self._availability.serving
         except TimeoutError:
             return False
 
@@ -96,7 +103,7 @@ class Reads:
 
     async def pause(self, time_s: float = 0) -> None:
         """Let everybody else have their turn."""
-        await deferLater(self.clock, time_s)
+        await scheduled(self.clock, deferLater(self.clock, time_s), SLICE_LANE)
 
     async def past_revision(self, revision: int, timeout_s: float = LEADER_TIMEOUT_S) -> None:
         """Return when a revision that the caller named can be read here."""
@@ -165,21 +172,28 @@ class Reads:
 
     async def sorted_children(self, parent: bytes, revision: int) -> Sequence[bytes]:
         """The paths of a wide znode's children, as they were at this revision or at any time since."""
-        lock = self._sorting.setdefault(parent, DeferredLock())
+        while (known := self._sorted.get(parent)) is None or known[0] < revision:
+            if parent in self._sorting:  # readers of the same znode share one sort
+                self._sorting[parent].append(done := Deferred())
+                await scheduled(self.clock, done, SLICE_LANE)
+            else:
+                return await self._sort(parent)
+        self._sorted.move_to_end(parent)
+        return known[1]
+
+    async def _sort(self, parent: bytes) -> Sequence[bytes]:
+        self._sorting[parent] = []
         try:
-            async with lock:  # readers of the same znode share one sort
-                since, found = self._sorted.get(parent, (-1, ()))
-                if since < revision:
-                    since = self.tree.zxid
-                    found = await self.sorted_in_slices(tuple(self.tree.children.get(parent, ())), list)
-                    self._sorted[parent] = since, found
-                self._sorted.move_to_end(parent)
-                if len(self._sorted) > PARENTS:
-                    self._sorted.popitem(last=False)
-                return found
+            since = self.tree.zxid
+            found = await self.sorted_in_slices(tuple(self.tree.children.get(parent, ())), list)
+            self._sorted[parent] = since, found
+            self._sorted.move_to_end(parent)
+            if len(self._sorted) > PARENTS:
+                self._sorted.popitem(last=False)
+            return found
         finally:
-            if not lock.locked:
-                self._sorting.pop(parent, None)
+            for done in self._sorting.pop(parent):
+                self.clock.callLater(0, done.callback, None)
 
     async def sorted_in_slices(self, paths: Sequence[bytes], entries: Callable[[Sequence[bytes]], list[T]]) -> list[T]:
         """What `entries` makes of the paths, a slice at a time, all of it sorted."""

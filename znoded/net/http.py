@@ -21,6 +21,7 @@ from twisted.web.server import Request, Site
 
 from znoded.net.http_target import InvalidTarget, parse_target
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduler import scheduler_of
 
 log = Logger()
 
@@ -80,13 +81,11 @@ class LimitedChannel(HTTPChannel):
         """
         if self._can_serve and not self._is_scheduled:
             self._is_scheduled = True
-            if at_once:
-                self._serve_next()
-            else:
-                self.callLater(0, self._serve_next)
-        transport: Any = self.transport
+            scheduler = scheduler_of(self.site.reactor)
+            (scheduler.run if at_once else scheduler.defer)(self._serve_next, self.site)
         if self._is_closing:
             return
+        transport: Any = self.transport
         if self.is_blocked or len(self._input) >= READ_AHEAD_BYTES:
             transport.pauseProducing()
         else:

@@ -20,8 +20,10 @@ from znoded.api.items import Fields, text_of
 from znoded.api.metrics import connection_metrics, request_metrics, stream_metrics
 from znoded.api.sessions import has_ended, is_issued, is_open
 from znoded.api.site import ApiSite
+from znoded.http.reads import READ_LANE
 from znoded.metrics.metric import Metric
 from znoded.net.reactor_types import Reactor
+from znoded.net.scheduled import scheduled
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Unplaced, maybe_in
 from znoded.proxy.cells.router import Router
@@ -197,7 +199,8 @@ class _Choice:
         return look_up()
 
     async def _confirm_all(self) -> None:
-        self._unconfirmed = await confirmed(self._router.cells.values(), self._reactor)
+        answered = confirmed(self._router.cells.values(), self._reactor)
+        self._unconfirmed = await scheduled(self._reactor, answered, READ_LANE)
 
     def _own_cell(self) -> Cell:
         return self._router.cell_of(self._target)
