@@ -64,7 +64,12 @@ class TableDigests:
         return digest_of([(table, _DIGEST.pack(digest)) for table, digest in self.by_table.items()]) % _WRAP
 
     def carry_on(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
-        """Take account of changes that are about to be made to a table."""
+        """Take account of changes that are about to be made to a table.
+
+        Deletes alone give no table a digest. So whoever finishes an increment need not know which tables are loose.
+        """
+        if table not in self.by_table and all(value is None for _, value in items):
+            return
         digest = (self.by_table.get(table, 0) + digest_change(self._transaction, handle, items)) % _WRAP
         self.by_table[table] = digest
         self._transaction.put(table, _DIGEST.pack(digest), db=self._handle)
