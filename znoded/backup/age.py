@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -15,6 +16,10 @@ from znoded.backup.store import BackupError
 from znoded.input_files import read_text
 
 Read = Callable[[int], bytes]
+
+#: Enough for 160 recipients. pyrage parses a header again after each byte, so its time grows with the square.
+MAX_HEADER_BYTES = 16 << 10
+_HEADER_END = re.compile(rb"\n--- .{43}\n")
 
 
 class _File:
@@ -86,7 +91,13 @@ def encrypted(read: Read, recipients: list[Any]) -> BinaryIO:
 @contextmanager
 def decrypting(read: Read, key_file: str) -> Iterator[Read]:
     """The block reads the plain text. Raises BackupError for a wrong key or changed bytes."""
-    with io.BufferedReader(_Output(pyrage.decrypt_io, read, _identities(key_file))) as plain:
+    identities, head = _identities(key_file), io.BytesIO(read(MAX_HEADER_BYTES))
+    if not _HEADER_END.search(head.getvalue()):
+        raise BackupError(
+            f"it is truncated or damaged: its age header does not end within {MAX_HEADER_BYTES} bytes; if it has that "
+            "many recipients, open it with `age --decrypt` first"
+        )
+    with io.BufferedReader(_Output(pyrage.decrypt_io, lambda n: head.read(n) or read(n), identities)) as plain:
 
         def read_plain(count: int) -> bytes:
             try:

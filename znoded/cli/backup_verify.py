@@ -34,7 +34,7 @@ def read_backup(source: BackupSource, verb: str) -> Unpacked:
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-verify-") as scratch:
         with open_archive(source, verb) as (place, archive), new_seed(scratch, Origin.RESTORE) as seed:
             archive.unpack(os.path.join(seed, "state"))
-        return Unpacked(place, archive.header.created, read_stopped(scratch))
+        return Unpacked(place, archive.header.created, read_stopped(scratch, is_fresh=True))
 
 
 def verify_backup(source: BackupSource) -> None:

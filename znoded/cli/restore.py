@@ -17,6 +17,7 @@ from znoded.zab_raft.errors import DirectoryError, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.archive import ArchiveDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
+from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import Origin, read_meta
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
@@ -76,6 +77,7 @@ def _from_directory(path: str, data_dir: str, member: int | None) -> str:
         for name in names:
             files.copy(os.path.join(path, name), os.path.join(seed, name), advance)
         files.sync_directory(os.path.join(seed, "log"))
+        probe(os.path.join(seed, "state"))
         with closing(Checkpoint(os.path.join(seed, "state"))) as store:
             store.source().close()  # which verifies it
             log = Recovery(os.path.join(seed, "log"), store.index, store.term)

@@ -22,6 +22,7 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
 from znoded.zab_raft.replica.bootstrap import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint, ReadTable
+from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.increment import Changes
 from znoded.zab_raft.storage.seed import write_seed
@@ -112,14 +113,17 @@ class OfflineTree:
             tree.history.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
 
 
-def read_stopped(path: str) -> Tree:
-    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError."""
+def read_stopped(path: str, *, is_fresh: bool = False) -> Tree:
+    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError.
+
+    `is_fresh`: this process has just written the checkpoint, so its pages can be trusted.
+    """
     machine = OfflineTree()
-    with (
-        closing(DataDirectory.existing(path)) as directory,
-        closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store,
-    ):
-        StoredState(directory, store, machine)
+    with closing(DataDirectory.existing(path)) as directory:
+        if not is_fresh:
+            probe(directory.state_path)
+        with closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store:
+            StoredState(directory, store, machine)
     return machine.tree
 
 

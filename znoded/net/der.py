@@ -10,19 +10,23 @@ INDEFINITE_LENGTH = 0x80
 END_OF_CONTENTS = b"\0\0"
 #: The first two numbers of an object identifier share one: the top, 0 to 2, stands in it this many times (X.690, 8.19).
 ARCS_PER_TOP = 40
+#: Each level copies its content, and each byte of an identifier its number. Real files stay far below both.
+MAX_DEPTH = 20
+MAX_OID_BYTES = 1024
 
 
 class Element(NamedTuple):
-    """One element: its tag, its content, and all of its bytes."""
+    """One element: its tag, its content, all of its bytes, and how many elements are around it."""
 
     tag: int
     content: bytes
     whole: bytes
+    depth: int
 
     @property
     def parts(self) -> list[Element]:
         """What a sequence, a set or an explicit tag holds."""
-        return list(elements(self.content))
+        return list(elements(self.content, depth=self.depth + 1))
 
     @property
     def octets(self) -> bytes:
@@ -32,6 +36,8 @@ class Element(NamedTuple):
     @property
     def oid(self) -> str:
         """The value of an object identifier, in dotted numbers."""
+        if len(self.content) > MAX_OID_BYTES:
+            raise ValueError(f"it has an object identifier of {len(self.content)} bytes")
         numbers = [0]
         for byte in self.content:
             numbers[-1] = numbers[-1] << 7 | byte & 0x7F
@@ -42,13 +48,15 @@ class Element(NamedTuple):
         return ".".join(map(str, (top, first - ARCS_PER_TOP * top, *others)))
 
 
-def elements(data: bytes, position: int = 0) -> Iterator[Element]:
-    """The elements that follow each other in `data`. Raises ValueError if one is cut short."""
+def elements(data: bytes, position: int = 0, depth: int = 0) -> Iterator[Element]:
+    """The elements that follow each other in `data`. Raises ValueError if one is cut short or nested too deeply."""
+    if depth > MAX_DEPTH:
+        raise ValueError(f"its elements are nested more than {MAX_DEPTH} deep")
     while position < len(data) and not data.startswith(END_OF_CONTENTS, position):
         tag, length = data[position : position + 2]
         start = position + 2
         if length == INDEFINITE_LENGTH:
-            end = start + sum(len(inner.whole) for inner in elements(data, start))
+            end = start + sum(len(inner.whole) for inner in elements(data, start, depth + 1))
             after = end + len(END_OF_CONTENTS)
         else:
             if length > INDEFINITE_LENGTH:
@@ -57,5 +65,5 @@ def elements(data: bytes, position: int = 0) -> Iterator[Element]:
             after = end = start + length
         if after > len(data):
             raise ValueError("it is cut short")
-        yield Element(tag, data[start:end], data[position:after])
+        yield Element(tag, data[start:end], data[position:after], depth)
         position = after

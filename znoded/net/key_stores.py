@@ -21,6 +21,7 @@ from twisted.logger import Logger
 from znoded.input_files import read_pem_or_der, read_text
 from znoded.net import pkcs12_bags
 from znoded.net.der import elements
+from znoded.net.key_derivation import check_iterations
 
 MAX_PASSWORD_BYTES = 4096
 
@@ -135,7 +136,7 @@ def _load(
 
 def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificate]]:
     """Its keys, and all its certificates."""
-    next(elements(data))  # says that a file is cut short, which the library does not
+    check_iterations(pkcs12_bags.iteration_counts(data))
     first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
     certificates = [own, *others] if own else others
     keys = [first] if first else []

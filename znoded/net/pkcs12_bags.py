@@ -1,6 +1,6 @@
-"""What `cryptography` does not tell of a PKCS12 file (RFC 7292): its further keys, and Java's trusted entries.
+"""What `cryptography` does not tell of a PKCS12 file (RFC 7292): its cost, its further keys, Java's trusted entries.
 
-The library has checked the password and the integrity of a file before it gets here.
+Only `iteration_counts` reads a file before the library has checked its password and its integrity.
 """
 
 from __future__ import annotations
@@ -8,12 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from znoded.net.der import Element, elements
+from znoded.net.key_derivation import count_of, iterations_in
 from znoded.net.pkcs12_ciphers import decrypt
 
 _DATA, _ENCRYPTED_DATA = "1.2.840.113549.1.7.1", "1.2.840.113549.1.7.6"
 _KEY_BAG, _ENCRYPTED_KEY_BAG, _CERTIFICATE_BAG = (f"1.2.840.113549.1.12.10.1.{number}" for number in (1, 2, 3))
 #: The attribute by which Java marks a trusted entry.
 _TRUSTED_KEY_USAGE = "2.16.840.1.113894.746875.1.1"
+
+
+def iteration_counts(data: bytes) -> Iterator[int]:
+    """Of the checksum and of each part. Raises ValueError, and says if a file is cut short, unlike the library."""
+    for checksum in next(elements(data)).parts[2:]:
+        digest, _salt, *count = checksum.parts
+        yield iterations_in(digest) + sum(map(count_of, count))
+    for kind, content in _safes(data):
+        yield iterations_in(next(elements(content.octets)) if kind == _DATA else content)
 
 
 def private_keys(data: bytes) -> Iterator[tuple[bytes, bool]]:

@@ -24,6 +24,7 @@ from zope.interface import implementer
 from znoded.input_files import read_pem_or_der
 from znoded.net.distinguished_name import subject_rfc2253
 from znoded.net.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
+from znoded.net.key_derivation import check_pem_keys
 from znoded.net.key_stores import (
     KeyEntry,
     Password,
@@ -169,6 +170,7 @@ def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
     def read_key(path: str) -> Any:
         """Not by OpenSSL, which would ask for a missing passphrase on the terminal."""
         pem = read_pem_or_der(path)
+        check_pem_keys(pem)
         secret = password if b"ENCRYPTED" in pem else ""
         return with_password(lambda each: load_pem_private_key(pem, each.encode() or None), secret)
 

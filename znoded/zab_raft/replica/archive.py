@@ -30,7 +30,7 @@ from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES, CheckpointSour
 TITLE = b"znoded backup\n"
 FORMAT = b"format 1\n"
 MAX_HEADER_BYTES = 64 * 1024
-_END = bytes([Part.END])
+_CHUNK, _END = bytes([Part.CHUNK]), bytes([Part.END])
 
 
 class ArchiveDamaged(StorageError):
@@ -115,6 +115,8 @@ class ArchiveReader:
             payload = self._payload()
             if payload[:1] == _END:
                 break
+            if payload[:1] != _CHUNK:
+                raise ArchiveDamaged("is damaged: it has other bytes, such as zeros, where a chunk should begin")
             yield payload
         if payload != expected:
             raise ArchiveDamaged("is damaged: its SHA-256 checksum does not match")
@@ -164,10 +166,12 @@ def _decode_header(payload: bytes) -> Header:
 def _transactions(payloads: Iterator[bytes]) -> Iterator[list[bytes]]:
     """Chunks in groups that are worth an fsync."""
     group: list[bytes] = []
+    size_bytes = 0
     for payload in payloads:
         group.append(payload)
-        if sum(map(len, group)) >= TRANSACTION_BYTES:
+        size_bytes += len(payload)
+        if size_bytes >= TRANSACTION_BYTES:
             yield group
-            group = []
+            group, size_bytes = [], 0
     if group:
         yield group

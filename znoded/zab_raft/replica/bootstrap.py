@@ -20,7 +20,7 @@ from twisted.logger import Logger
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
-from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
@@ -79,7 +79,12 @@ class StoredState:
         for entry in entries:
             data = entry.data
             if entry.kind is EntryKind.CONFIGURATION:
-                change = ConfChange.decode(data)
+                try:
+                    change = ConfChange.decode(data)
+                except ValueError as error:
+                    raise LogDamaged(
+                        f"{self._directory.log_path} is damaged at index {entry.index}: {error}"
+                    ) from error
                 data = change.context
                 self.highest_id = max(self.highest_id, *(step.member for step in change.steps), 0)
             if data and entry.index > self._store.index:

@@ -36,6 +36,7 @@ from znoded.zab_raft.replica.machine import OfflineMachine
 from znoded.zab_raft.replica.recovery_records import Renewal, Renewals
 from znoded.zab_raft.replica.state import CellState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin
 from znoded.zab_raft.storage.files import Files
 
@@ -63,6 +64,7 @@ class QuorumLossRecovery(StoredState):
             if self.meta.standalone:
                 raise DirectoryError(f"{path} belongs to a standalone server, which needs no recovery: start it")
             self._renewals = Renewals(self.directory.path, self._files)
+            probe(self.directory.state_path)
             store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables)
             on_error.callback(store.close)
             super().__init__(self.directory, store, machine)

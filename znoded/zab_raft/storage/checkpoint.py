@@ -141,10 +141,16 @@ class Checkpoint:
     def reading(self) -> Iterator[ReadTable]:
         """A function from a table's name to its items, all of the same moment. Each table is read once, at C speed.
 
-        At the end of a table that is not what was stored, it raises `CheckpointDamaged`.
+        At the end of a table that is not what was stored, it raises `CheckpointDamaged`. If the block cannot decode
+        what was stored, that is only `CheckpointFailed`: all members may have stored the same, so none discards it.
         """
         with self._environment.begin() as transaction:
-            yield partial(self._read, transaction, self._sealed_digests(transaction))
+            try:
+                yield partial(self._read, transaction, self._sealed_digests(transaction))
+            except (LookupError, ValueError, StructError) as error:
+                raise CheckpointFailed(
+                    f"the checkpoint in {self.path} matches its checksums, but is not a valid state: {error!r}"
+                ) from error
 
     def write(self, changes: Changes, index: int, term: int) -> None:
         """Store the changes, which lead from the last increment to the state as of `index`.

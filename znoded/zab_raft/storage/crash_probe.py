@@ -1,6 +1,7 @@
 """Telling a damaged checkpoint from a crash: LMDB trusts its pages, so a bad one can kill the process that reads it.
 
 A marker file exists while a start reads the checkpoint. A start that finds it has a child process read the file first.
+A command that reads a stopped member's directory always does.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ def watching_for_a_crash(state_path: str) -> Iterator[None]:
     """Around the reading of a checkpoint. Raises `CheckpointDamaged` if that kills a process."""
     marker = os.path.join(state_path, MARKER)
     if os.path.exists(marker):
-        _probe(state_path)
+        probe(state_path)
     with suppress(OSError), open(marker, "wb"):  # a full disk must not prevent the start
         pass
     try:
@@ -34,7 +35,8 @@ def watching_for_a_crash(state_path: str) -> Iterator[None]:
             os.remove(marker)
 
 
-def _probe(state_path: str) -> None:
+def probe(state_path: str) -> None:
+    """Raise `CheckpointDamaged` if reading the checkpoint kills a process. Nobody may be writing to it."""
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     child = subprocess.run(
         [sys.executable, "-m", __name__, state_path], env=environment, capture_output=True, check=False

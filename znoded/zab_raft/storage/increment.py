@@ -17,6 +17,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice
 from struct import Struct
+from struct import error as StructError
 from typing import NamedTuple
 
 from znoded.jute.checksum import crc32c
@@ -169,23 +170,26 @@ class IncrementReader:
 
     def __init__(self, path: str) -> None:
         """Raise `CheckpointDamaged` unless the file is whole."""
-        damaged = CheckpointDamaged(f"{path} is not valid: the increment is damaged")
+        self._damaged = CheckpointDamaged(f"{path} is not valid: the increment is damaged")
         if os.path.getsize(path) < _START.size + _POSITION.size:
-            raise damaged
+            raise self._damaged
         with open(path, "rb") as file:
             self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
         magic, version, checksum = _START.unpack_from(self._data)
         with memoryview(self._data) as view:
             valid = crc32c(view[_START.size :]) == checksum
         if magic != MAGIC or version != FORMAT or not valid:
-            raise damaged
+            raise self._damaged
         self.index, self.term = _POSITION.unpack_from(self._data, _START.size)
 
     def portions(self) -> Iterator[Portion]:
-        """All of them, in the order in which they were written."""
+        """All of them, in the order in which they were written. Raises `CheckpointDamaged`."""
         offset = _START.size + _POSITION.size
         while offset < len(self._data):
-            portion, offset = self._portion_at(offset)
+            try:
+                portion, offset = self._portion_at(offset)
+            except StructError as error:
+                raise self._damaged from error
             yield portion
 
     def close(self) -> None:

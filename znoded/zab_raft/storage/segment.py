@@ -46,6 +46,9 @@ RECORD_BYTES = _RECORD.size
 ALIGNMENT_BYTES = 8
 _SALT_BYTES = 8
 _SALT_OFFSET = _HEADER_START.size + 8
+#: The search for valid records may read a segment so often in vain, and make so many more tries. A try costs about as
+#: much as a checksum of `_TRY_BYTES`.
+_SEARCH_PASSES, _SEARCH_TRIES, _TRY_BYTES = 16, 4096, 4096
 
 _NAME = re.compile(r"(\d{16})\.log")
 
@@ -184,13 +187,21 @@ class SegmentReader:
             self.torn_offset = offset
 
     def valid_records(self, offset: int = HEADER_BYTES) -> Iterator[Record]:
-        """All valid records from `offset` on, also those behind an invalid one."""
+        """All valid records from `offset` on, also those behind an invalid one.
+
+        Raises `LogDamaged` if far more looks like a record than a segment can hold: each try may read most of the file.
+        """
+        start, left_bytes = offset, _SEARCH_PASSES * self.size_bytes + _SEARCH_TRIES * _TRY_BYTES
         while (offset := self._data.find(self._mark, offset)) >= 0:
             if offset % ALIGNMENT_BYTES == 0 and (record := self._record_at(offset)):
                 yield record
                 offset = record.end
-            else:
-                offset += 1
+                continue
+            claimed_bytes = record_bytes(self._data, offset, self.header.salt)
+            left_bytes -= _TRY_BYTES + (claimed_bytes if offset + claimed_bytes <= self.size_bytes else 0)
+            if left_bytes < 0:
+                raise LogDamaged(f"{self.path} is damaged after offset {start}: it is full of invalid records")
+            offset += 1
 
     def _record_at(self, offset: int) -> Record | None:
         return decode_record(self._data, offset, self.header.salt, self.path)
@@ -217,13 +228,17 @@ def decode_record(data: bytes | mmap.mmap, offset: int, salt: int, path: str) ->
     payload = data[offset + PREFIX_BYTES : end]
     if crc32c(payload, salt & 0xFFFFFFFF) != checksum:
         return None
-    (number,) = _COUNT.unpack_from(payload, _BODY.size)
+    number = int.from_bytes(payload[_BODY.size : _BODY.size + _COUNT.size])
     columns = columns_layout(number)
+    position = _BODY.size + _COUNT.size + columns.size
+    if position > len(payload):
+        raise LogDamaged(f"{path} is damaged at offset {offset}: the record is too short for its {number} entries")
     heads = columns.unpack_from(payload, _BODY.size + _COUNT.size)
     terms, kinds, lengths = heads[:number], heads[number : 2 * number], heads[2 * number :]
     for kind in set(kinds) - KINDS:
         raise LogDamaged(f"{path} at offset {offset} has an entry of unknown kind {kind}")
-    position = _BODY.size + _COUNT.size + columns.size
+    if position + sum(lengths) > len(payload):
+        raise LogDamaged(f"{path} is damaged at offset {offset}: the record is shorter than its entries")
     commands = []
     for length in lengths:
         commands.append(payload[position : position + length])

@@ -1,0 +1,1 @@
+"""Damaged files: every reader ends soon, with its own error."""
