@@ -34,7 +34,7 @@ MUTANTS = [
     Mutant("later-outages-count-as-silence", OUTAGES, "if start_ms < timed_out_ms:", "if False:"),
     Mutant("slow-disk-stops-every-clock", OUTAGES, "end_ms - start_ms - counted_ms", "end_ms - start_ms"),
     Mutant("unconfirmed-reads-are-no-outage", EXPIRY, " - self._leases.unconfirmed_ms", ""),
-    Mutant("forwarded-writes-show-no-outage", EXPIRY, " or self._has_unapplied()", ""),
+    Mutant("forwarded-writes-show-no-outage", EXPIRY, "self._has_unapplied()", "backend.outstanding"),
     Mutant("keep-alive-ignores-a-pending-expiry", "api/backend.py", "lambda: not live.closing", "lambda: True"),
     Mutant("old-copy-keeps-its-clients", "proxy/upstream.py", "is_open and not self._is_too_old:", "is_open:"),
     Mutant("other-cluster-confirms-reports", REPORT_LINK, "welcome.cluster != self._cluster or ", ""),

@@ -29,7 +29,8 @@ class HandReplica:
 
     mode = "standalone"
     stall = disk_fault = ""
-    disk_slack_ms = 0
+    disk_slack_ms = backlog_bytes = backlog_limit_bytes = 0
+    has_backpressure = False
     standalone = True
     leads = True
     pulses = 0
@@ -79,6 +80,10 @@ class HandReplica:
     @property
     def last_index(self) -> int:
         return self._index + len(self.collected)
+
+    @property
+    def has_unapplied(self) -> bool:
+        return self.outstanding > 0 or self.applied_index < self.last_index
 
     @property
     def outstanding(self) -> int:

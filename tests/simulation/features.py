@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tests.simulation.api_holders import ApiHolders
+from tests.simulation.backpressure import Backpressure
 from tests.simulation.blocked_streams import BlockedStreams
 from tests.simulation.catch_up import CatchUp
 from tests.simulation.connected import ConnectedWitness, IdleHolder
@@ -33,6 +34,7 @@ class Features:
         self.blocked_streams = BlockedStreams(simulation)
         self.lost_data = LostData(simulation)
         self.catch_up = CatchUp(simulation)
+        self.backpressure = Backpressure(simulation)
         self.api = ApiHolders(simulation)
         self.settings = Settings(simulation, simulation.settings_may_differ)
         self.rules = Rules(simulation)
@@ -49,7 +51,7 @@ class Features:
     def start(self) -> None:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
-        faults = self.blocked_streams, self.catch_up, self.lost_data
+        faults = self.blocked_streams, self.catch_up, self.lost_data, self.backpressure
         for part in (*self.idle_holders, self.api, self.settings, self.moves, *faults):
             part.start()
 

@@ -235,9 +235,11 @@ class Machine:
         assert self.process is not None
         make_pool = partial(VerifyingPool, self.process, self.disk, self.simulation.features.catch_up.pace)
         self.application = application
+        options = cell_options(config)
+        storage = self.simulation.features.backpressure.scaled(options.storage)
         self.replica = ObservedReplica(
             reactor,
-            replace(cell_options(config), log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
+            replace(options, storage=storage, log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
             application,
             on_fatal,
             partial(self._make_peers, self.process, config, reactor, application),
@@ -412,6 +414,7 @@ class Machine:
         if seen == self._seen and self.leader == (node.leader, node.term):
             return
         self._seen = seen
+        self.simulation.features.backpressure.look(self)
         voter.applied_index = max(voter.applied_index, node.applied_index)
         leads = self.replica.leads
         require(not leads or self.is_in_cluster, "O1", f"member {self.number} leads a cluster that was given up")

@@ -173,6 +173,7 @@ class Simulation:
             self._await("equal members after the hung disk", self._settles)
         maybe_slow_down(self)
         self.features.catch_up.finish()
+        self.features.backpressure.finish()
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S

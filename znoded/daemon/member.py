@@ -32,6 +32,7 @@ from znoded.daemon.native_api import reads_of
 from znoded.daemon.service import Process
 from znoded.member.digest_reports import DigestReports
 from znoded.member.file_membership import FileMembership
+from znoded.member.flows import flow_of
 from znoded.member.health import MemberHealth
 from znoded.member.heard_sessions import HeardSessions
 from znoded.member.leader_routes import Leader
@@ -114,7 +115,7 @@ def assemble_member(
         words=lambda: words,
         tick=tick,
         log_start=partial(_log_start, state),
-        has_unapplied=lambda: replica.applied_index < replica.last_index,
+        has_unapplied=lambda: replica.has_unapplied,
         disk_slack_ms=lambda: replica.disk_slack_ms,
     )
     front_end: FrontEnd[Replica] = FrontEnd(state, availability, replica, reactor, role, hosting)
@@ -139,6 +140,7 @@ def assemble_member(
         front_end.feed,
         restart and partial(start_again, restart),
         partial(membership_command, state.tree) if config.cell.auto_replace else None,
+        flow_of,
     )
     heard = HeardSessions(state.sessions, now_ms, lambda: replica.last_index)
     replica.bus.on(FrameKind.TELL, heard.reported)

@@ -47,7 +47,7 @@ class SessionExpiry:
         reactor: Reactor,
         has_unapplied: Callable[[], bool],
     ) -> None:
-        """`has_unapplied()`: whether the log has entries that are not applied here, whoever proposed them."""
+        """`has_unapplied()`: whether anything is on its way through the log, whoever proposed it."""
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -101,7 +101,7 @@ class SessionExpiry:
         if not self._availability.ends_sessions:
             self._committed_ms = now_ms
         else:
-            if backend.writable and (has_moved or not (backend.outstanding or self._has_unapplied())):
+            if backend.writable and (has_moved or not self._has_unapplied()):
                 self._committed_ms = now_ms
             progress_ms = min(self._committed_ms, now_ms - self._leases.unconfirmed_ms)
         least_ms = max(state.config.session_timeout_min_ms // TIMEOUT_DIVISOR, self._look_ms // 2)

@@ -8,7 +8,14 @@ from itertools import count
 from operator import itemgetter
 
 from znoded.zab_raft.core.errors import InvariantBroken
-from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, EntryKind, Snapshot, entries_from_rows
+from znoded.zab_raft.core.messages import (
+    ENTRY_OVERHEAD_BYTES,
+    Entry,
+    EntryKind,
+    Snapshot,
+    entries_from_rows,
+    size_bytes,
+)
 
 
 class StoredLog:
@@ -24,6 +31,9 @@ class StoredLog:
 
     _applied_index: int
     _applied_bytes: int
+    _unapplied_bytes: int
+    #: Of the applied entries that no checkpoint has. Whoever stores one takes off what it was when that one began.
+    unsaved_bytes: int
 
     def __init__(self, snapshot: Snapshot, entries: Sequence[Entry] = ()) -> None:
         self.restore(snapshot)
@@ -47,6 +57,11 @@ class StoredLog:
     @property
     def last_index(self) -> int:
         return self._applied_index + len(self._unapplied)
+
+    @property
+    def backlog_bytes(self) -> int:
+        """The size of the entries after the checkpoint."""
+        return self.unsaved_bytes + self._unapplied_bytes
 
     def term(self, index: int) -> int | None:
         """The term of an entry; None if it is gone or not there yet."""
@@ -80,7 +95,9 @@ class StoredLog:
                 f"entries from {first} are stored, the log is applied up to {self._applied_index} and goes to"
                 f" {self.last_index}"
             )
-        del self._unapplied[first - self._applied_index - 1 :]
+        replaced = slice(first - self._applied_index - 1, None)
+        self._unapplied_bytes += size_bytes(entries) - size_bytes(self._unapplied[replaced])
+        del self._unapplied[replaced]
         self._unapplied += entries
 
     def applied_to(self, index: int) -> None:
@@ -94,7 +111,10 @@ class StoredLog:
         self._terms += terms
         self._kinds += kinds
         self._data += data
-        self._applied_bytes += _size_bytes(data)
+        data_bytes = _size_bytes(data)
+        self._applied_bytes += data_bytes
+        self.unsaved_bytes += data_bytes
+        self._unapplied_bytes -= data_bytes
 
     def evict(self, limit_bytes: int) -> None:
         """Drop the oldest applied entries if they exceed the limit, whether or not the snapshot covers them."""
@@ -115,7 +135,7 @@ class StoredLog:
         self._terms: list[int] = []
         self._kinds: list[EntryKind] = []
         self._data: list[bytes] = []
-        self._applied_bytes = 0
+        self._applied_bytes = self._unapplied_bytes = self.unsaved_bytes = 0
         self._unapplied: list[Entry] = []
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:

@@ -69,6 +69,8 @@ class FrameKind(IntEnum):
     DIGEST_VERDICT = 25
     #: Bytes, for the leader: the memory that the sender has for the tree.
     MEMORY = 30
+    #: Bytes, for every member: how fast writes may be while a checkpoint is behind.
+    WRITE_RATE = 31
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -82,6 +84,7 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.APPLICANT: Level.SAFETY,
     FrameKind.DIGEST_VERDICT: Level.SAFETY,
     FrameKind.MEMORY: Level.HEALING,
+    FrameKind.WRITE_RATE: Level.HEALING,
 }
 #: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
 TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})

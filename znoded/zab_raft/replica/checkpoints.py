@@ -59,6 +59,8 @@ class Checkpoints:
         self._timings = timings
         self._is_arriving = is_arriving
         self._wake = wake
+        self._saving_bytes = 0
+        node.raft.log.stored.unsaved_bytes = 0  # the checkpoint has what counts as applied at a start
         self.checkpointer = make_checkpointer(self._next_increment, self._checkpoint_stored)
 
     @inlineCallbacks
@@ -85,10 +87,12 @@ class Checkpoints:
         if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
             return None
         self._timings.checkpoint_began()
+        self._saving_bytes = self._node.raft.log.stored.unsaved_bytes
         return Increment(snapshot, self._members.cell.changes())
 
     def _checkpoint_stored(self, snapshot: Snapshot) -> None:
         self._timings.checkpoint_stored(snapshot.index)
+        self._node.raft.log.stored.unsaved_bytes -= self._saving_bytes
         followers = self._followers()
         needed = {raft_id: progress.needed_index for raft_id, progress in followers.items()}
         advancing = min((each.needed_index for each in followers.values() if self._advances(each)), default=None)

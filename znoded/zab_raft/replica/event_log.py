@@ -1,4 +1,4 @@
-"""The log lines about elections, step-downs and snapshots. It only observes: the core does no I/O."""
+"""The log lines about elections, step-downs, backpressure and snapshots. It only observes: the core does no I/O."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 
 LINES_PER_MINUTE = 60
+BACKPRESSURE_LINES_PER_MINUTE = 4
 #: While no leader is found, a member campaigns every second or so. It repeats the line only after this time.
 REPEAT_S = 30.0
 
@@ -28,6 +29,7 @@ class EventLog:
         self._standalone = standalone
         self._elections = RateLimitedLog.about(log, reactor, "elections", LINES_PER_MINUTE)
         self._snapshots = RateLimitedLog.about(log, reactor, "snapshots", LINES_PER_MINUTE)
+        self._backpressure = RateLimitedLog.about(log, reactor, "backpressure", BACKPRESSURE_LINES_PER_MINUTE)
         self._leader, self._term, self._role = NOBODY, 0, Role.FOLLOWER
         self._leader_number = 0  # kept, since a removed leader has no number any more
         self._transfer_to: int | None = None
@@ -114,6 +116,24 @@ class EventLog:
         """This leader tries to hand over."""
         text = "the checkpoint cannot be written: handing the leadership over. Check the disk"
         self._elections.warn(text, event="checkpoint_handover")
+
+    # ---- backpressure
+
+    def backpressure(self, is_on: bool, backlog_bytes: int, limit_bytes: int) -> None:
+        """Writes are slowed down from now on, or no longer."""
+        if not is_on:
+            self._backpressure.info("the checkpoint has caught up: writes are at full speed", event="backpressure_off")
+            return
+        text = (
+            "slowing writes down: the checkpoint is behind, at the leader or at a member that the quorum needs. "
+            "The log after this member's checkpoint has {backlog_bytes} of at most {limit_bytes} bytes"
+        )
+        self._backpressure.warn(text, event="backpressure_on", backlog_bytes=backlog_bytes, limit_bytes=limit_bytes)
+
+    def backlog_full(self, backlog_bytes: int) -> None:
+        """This follower begins to lag."""
+        text = "the checkpoint is {backlog_bytes} bytes behind: taking no entries until it catches up. Check the disk"
+        self._backpressure.warn(text, event="backlog_full", backlog_bytes=backlog_bytes)
 
     # ---- snapshots
 

@@ -34,6 +34,13 @@ class Plan(NamedTuple):
     has_moved: bool = False
 
 
+class Flow(NamedTuple):
+    """Under backpressure, commands of one `key` stay in order. One that is no write only waits for those before it."""
+
+    key: bytes
+    is_write: bool
+
+
 class OfflineMachine(Protocol):
     """A state machine that serves nobody; its other calls are those of `StateMachine` and `MembershipPlanner`."""
 
@@ -182,3 +189,5 @@ class Application(NamedTuple):
     restart: Callable[[str], None] | None = None
     #: With this, a leader replaces the members that come back without their data.
     membership_command: MembershipCommand | None = None
+    #: The flow of a command; None for one that never waits.
+    flow_of: Callable[[bytes], Flow | None] = lambda _command: Flow(b"", is_write=True)

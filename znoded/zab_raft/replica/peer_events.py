@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from znoded.zab_raft.core.messages import InstallSnapshot
+from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import CellAbandoned, Excluded
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
+from znoded.zab_raft.replica.backpressure import Backpressure
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.commit_notices import CommitNotices
 from znoded.zab_raft.replica.digests import Digests
@@ -39,6 +40,7 @@ class Receivers(NamedTuple):
     elections: Elections
     snapshots: SnapshotTransfer
     leader: LeaderListener
+    backpressure: Backpressure
 
 
 class PeerEvents:
@@ -64,6 +66,8 @@ class PeerEvents:
             return
         node = to.node
         if kind is FrameKind.RAFT:
+            if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
+                return  # as if it were lost: the leader asks again with each heartbeat
             self._life.guarded(node.step, record)
         elif isinstance(record, Forward):
             to.notices.forwarded(raft_id)

@@ -23,6 +23,7 @@ from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
+from znoded.zab_raft.replica.backpressure import Backpressure
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoint_watchdog import CheckpointWatchdog
 from znoded.zab_raft.replica.checkpoints import Checkpoints
@@ -50,6 +51,7 @@ from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.start import Recovered
 from znoded.zab_raft.replica.startup import MakePeers, Startup
+from znoded.zab_raft.replica.throttle import Throttle
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.replica.upgrade import Upgrade
 from znoded.zab_raft.replica.write_queue import WriteQueue
@@ -95,6 +97,7 @@ class Replica:
     ) -> None:
         self.writable = False
         self.standalone = options.standalone
+        self.backlog_limit_bytes = options.storage.backlog_limit_bytes
         self.timings = Timings(reactor.seconds)
         self.bus = PeerBus(lambda: self._running.id, self._recipients, lambda *frame: self._peers.send(*frame))
         self._reactor = reactor
@@ -120,6 +123,7 @@ class Replica:
         self._checkpointer: Checkpointer
         self._snapshots: SnapshotTransfer
         self._loop: ReadyLoop
+        self._backpressure: Backpressure
         self._tick_timer: IDelayedCall | None = None
         self._is_open = False
         self._turn_is_due = False
@@ -134,6 +138,10 @@ class Replica:
     @cached_property
     def _proposals(self) -> Proposals:
         return Proposals(self._application.leader, self._application.membership, lambda: self._members.synced())
+
+    @cached_property
+    def _throttle(self) -> Throttle:
+        return Throttle(self._proposals.own, self._application.flow_of, self.backlog_limit_bytes)
 
     @cached_property
     def digests(self) -> Digests:
@@ -260,7 +268,12 @@ class Replica:
         )
         self.bus.on(FrameKind.CONFIGURED, members.file_reported)
         self.bus.on(FrameKind.APPLICANT, members.take_applicant)
-        self._receivers = Receivers(node, proposals, notices, self.digests, members, elections, snapshots, leader)
+        tell_rate = partial(self.bus.send, FrameKind.WRITE_RATE)
+        self._backpressure = Backpressure(node, options, self._throttle, checkpointer, peers, tell_rate, events)
+        self.bus.on(FrameKind.WRITE_RATE, self._backpressure.reported)
+        self._receivers = Receivers(
+            node, proposals, notices, self.digests, members, elections, snapshots, leader, self._backpressure
+        )
         self._node = node
 
     def _recipients(self, kind: FrameKind) -> Iterable[int]:
@@ -361,6 +374,8 @@ class Replica:
         if not self._stalls.is_stalled:
             return self.digests.doubt
         cause = self.disk_fault or ("" if self._disk.has_room else "the disk is full")
+        if not cause and self._backpressure.refuses_entries:
+            cause = "its checkpoint is too far behind"
         if not cause and (fault := self._peers.fault(self._running.leader)):
             cause = f"check the link to the leader, member {self.leader}: {fault}"
         return f"this member has stalled and does not apply what the cluster commits{cause and ': '}{cause}"
@@ -373,12 +388,27 @@ class Replica:
     @property
     def outstanding(self) -> int:
         """How many of the proposals made here are not applied yet."""
-        return len(self._proposals.own)
+        return len(self._proposals.own) + self._throttle.count
 
     @property
     def outstanding_bytes(self) -> int:
         """Their size."""
-        return self._proposals.own.size_bytes
+        return self._proposals.own.size_bytes + self._throttle.size_bytes
+
+    @property
+    def has_unapplied(self) -> bool:
+        """Something is on its way through the log. What waits under backpressure is not."""
+        return bool(self._proposals.own) or self.applied_index < self.last_index
+
+    @property
+    def backlog_bytes(self) -> int:
+        """The size of the log after the checkpoint."""
+        return self._node.raft.log.stored.backlog_bytes if self._node else 0
+
+    @property
+    def has_backpressure(self) -> bool:
+        """Writes are slowed down, because a checkpoint is behind."""
+        return self._node is not None and self._backpressure.is_limited
 
     @property
     def roster(self) -> Membership:
@@ -441,11 +471,12 @@ class Replica:
     def drained(self) -> Deferred[None]:
         """Fires when the proposals made here are applied, or after `STOP_TIMEOUT_S`.
 
-        A standalone member waits for a slow disk.
+        A standalone member waits for a slow disk. Nobody waits for a checkpoint: what backpressure holds stays undone.
         """
+        own = self._proposals.own
         if self.standalone:
-            return self._life.wait_until(lambda: not self.outstanding or not self._disk.has_room, timeout_s=None)
-        return self._life.wait_until(lambda: not self.outstanding, STOP_TIMEOUT_S)
+            return self._life.wait_until(lambda: not own or not self._disk.has_room, timeout_s=None)
+        return self._life.wait_until(lambda: not own, STOP_TIMEOUT_S)
 
     @inlineCallbacks
     def stop(self) -> Generator[Deferred[Any], Any, None]:
@@ -526,6 +557,7 @@ class Replica:
         self._notes.tick(node.applied_index)
         if node.checkpoint_wanted and not self._checkpointer.is_stuck:
             self._checkpointer.begin()
+        self._backpressure.tick(self.writable)
         self._members.admit(node)
         if self.leads:
             self._upgrade.tick(node)
@@ -598,10 +630,11 @@ class Replica:
         """Have commands committed and applied, in the order of the calls; False, and nothing done, if not `writable`.
 
         They are with the leader as soon as there is one, and again with the next one, until they are applied here.
+        Under backpressure they may wait first, and only those of one `Flow` keep their order.
         """
         if not self.writable:
             return False
-        self._proposals.own.add(commands)
+        self._throttle.add(commands)
         self._wake()
         return True
 
@@ -619,7 +652,7 @@ class Replica:
         """As `propose`, also on a full disk: like those under way here, they go into the log's reserved space."""
         if self.writable or self._life.closed or self._node is None or self.outstanding_bytes >= MAX_ACCEPTED_BYTES:
             return self.propose(commands)
-        self._proposals.own.add(commands)
+        self._throttle.add(commands)
         self._wake()
         return True
 
@@ -631,9 +664,9 @@ class Replica:
         """
         if self.writable or not self.standalone:
             return self.propose([command])
-        if self._life.closed or self._node is None or self.outstanding >= ATTACHES_LIMIT:
+        if self._life.closed or self._node is None or len(self._proposals.own) >= ATTACHES_LIMIT:
             return False
-        self._proposals.own.add([command])
+        self._throttle.add([command])
         self._wake()
         return True
 
@@ -647,7 +680,7 @@ class Replica:
             return self.propose([command])
         if not self.writable:
             return False
-        self._proposals.own.add([ChangeRequest(command)])
+        self._throttle.add([ChangeRequest(command)])
         self._wake()
         return True
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+BACKLOG_CHECKPOINTS = 8
+
 
 @dataclass(frozen=True, slots=True)
 class StorageOptions:
@@ -19,3 +21,9 @@ class StorageOptions:
     checkpoint_bytes: int = 16 << 20
     #: None: the log is in the data directory, or where that says.
     log_dir: str | None = None
+    min_backlog_limit_bytes: int = 128 << 20
+
+    @property
+    def backlog_limit_bytes(self) -> int:
+        """Writes stop when the log after the checkpoint is so long."""
+        return max(self.min_backlog_limit_bytes, BACKLOG_CHECKPOINTS * self.checkpoint_bytes)

@@ -1,0 +1,122 @@
+"""Runs with a small limit on the log after the checkpoint. They end with a flood of writes while checkpoints fail.
+
+B1  the backlog that a member counts is that of its disk
+B2  under the flood, no member's backlog grows by more than the limit and what was under way
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from tests.simulation import calls
+from tests.zab_raft.core.history import require
+from znoded.zab_raft.core.messages import size_bytes
+from znoded.zab_raft.storage.options import BACKLOG_CHECKPOINTS, StorageOptions
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+
+ODDS = 0.25
+FAILING_ODDS = 0.5
+WRITE_EVERY_S = 0.15
+LIMIT_BYTES = 6_000
+#: What is accepted until a member has heard of the backpressure, and the session commands of all members.
+UNDER_WAY_BYTES = 2 * LIMIT_BYTES
+#: Without backpressure, the flood writes about twice the bound.
+FLOOD_VALUE_BYTES = 500
+FLOOD_EVERY_S = 0.05
+FLOOD_S = 3.0
+
+
+def has_backpressure(seed: int) -> bool:
+    return random.Random(f"{seed} backpressure").random() < ODDS
+
+
+class Backpressure:
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} flood")
+        self.is_on = simulation.settings_may_differ and has_backpressure(simulation.seed)
+
+    def scaled(self, options: StorageOptions) -> StorageOptions:
+        if not self.is_on:
+            return options
+        checkpoint_bytes = LIMIT_BYTES // BACKLOG_CHECKPOINTS
+        return replace(options, checkpoint_bytes=checkpoint_bytes, min_backlog_limit_bytes=LIMIT_BYTES)
+
+    def start(self) -> None:
+        """Amid the other trouble: larger writes, and checkpoints that fail from the beginning."""
+        simulation = self._simulation
+        if not self.is_on:
+            return
+        for machine in simulation._running():
+            if self._chance.random() < FAILING_ODDS:
+                simulation.features.catch_up.fail(machine)
+        self._write_now_and_then()
+
+    def _write_now_and_then(self) -> None:
+        if not self._simulation.is_calm:
+            self._write()
+            self._simulation.world.at(self._chance.expovariate(1 / WRITE_EVERY_S), "writes", self._write_now_and_then)
+
+    def _write(self) -> None:
+        if client := next((each for each in self._simulation.clients if each._is_open), None):
+            client._ask(calls.set_data(b"/burst", client._value().ljust(FLOOD_VALUE_BYTES)))
+
+    def look(self, machine: Machine) -> None:
+        """Something has changed at this member."""
+        if self.is_on and not self._simulation.is_calm:
+            self._count(machine, " amid other trouble")
+
+    def _count(self, machine: Machine, when: str = "") -> None:
+        reached, replica = self._simulation.reached, machine.replica
+        if replica._throttle.count:
+            reached["write held back" + when] += 1
+        if replica._backpressure.refuses_entries:
+            reached["entries refused" + when] += 1
+
+    def finish(self) -> None:
+        """In a calm cluster."""
+        simulation, catch_up = self._simulation, self._simulation.features.catch_up
+        leader = simulation.leader()
+        if not self.is_on or leader is None:
+            return
+        chance = self._chance
+        running = simulation._running()
+        failing = chance.sample(running, chance.choice((1, chance.randint(1, len(running)))))
+        for machine in failing:
+            catch_up.fail(machine)
+        self.flood(FLOOD_S)
+        catch_up.mend()
+        simulation._await("leader after the flood", simulation._has_leader)
+        simulation._await("equal members after the flood", simulation._settles)
+
+    def flood(self, lasts_s: float, check: Callable[[], object] = lambda: None) -> None:
+        """One client writes, at a pace of its own."""
+        simulation = self._simulation
+        simulation.is_quiet = False
+        bounds = {
+            each: max(LIMIT_BYTES, each.replica.backlog_bytes) + UNDER_WAY_BYTES for each in simulation._running()
+        }
+        for _ in range(round(lasts_s / FLOOD_EVERY_S)):
+            self._write()
+            simulation.let_pass(FLOOD_EVERY_S)
+            for machine, bound_bytes in bounds.items():
+                if machine.is_in_cluster:
+                    self._check(machine, bound_bytes)
+            check()
+
+    def _check(self, machine: Machine, bound_bytes: int) -> None:
+        self._count(machine)
+        replica, stored = machine.replica, machine.replica._running.raft.log.stored
+        if replica._write_queue.is_installing:
+            return
+        disk, counted = machine.voter.disk, replica.backlog_bytes
+        found = size_bytes([each for each in disk.entries if stored.snapshot.index < each.index <= stored.last_index])
+        if disk.snapshot.index == stored.snapshot.index and not replica._write_queue.oldest:
+            require(counted == found, "B1", f"member {machine.number} counts {counted} bytes and has {found}")
+        require(found <= bound_bytes, "B2", f"member {machine.number} has {found} bytes after its checkpoint")

@@ -1,0 +1,156 @@
+"""Writes slow down when a checkpoint is behind, all else goes on, and it ends by itself. See `backpressure`.
+
+B3  a follower whose checkpoints fail does not slow down a quorum that does without it
+"""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from tests.simulation import backpressure, calls, scenarios, settings
+from tests.simulation.backpressure import LIMIT_BYTES, has_backpressure
+from tests.simulation.connected import IdleHolder
+from tests.simulation.scenarios import Scenario, Script, run_scenario
+from tests.simulation.simulation import run
+from tests.zab_raft.core.history import Violation, require
+from znoded.zab_raft.replica.backpressure import Backpressure
+from znoded.zab_raft.replica.throttle import Throttle
+
+
+@pytest.fixture
+def play(monkeypatch):
+    """Runs a script with the small limit; member 1 leads. Then the fault ends, and all members must become equal."""
+    monkeypatch.setattr(Scenario, "settings_may_differ", True)
+    monkeypatch.setattr(settings, "ODDS", 0.0)
+    monkeypatch.setattr(backpressure, "ODDS", 1.0)
+
+    def play(steps, voters=3):
+        def script(run):
+            run.elect(1)
+            steps(run, run.features.catch_up, run.features.backpressure.flood, *run.machines.values())
+            run.features.catch_up.mend()
+            run._await("full speed", lambda: not any(each.replica.has_backpressure for each in run._running()))
+
+        monkeypatch.setitem(scenarios.SCRIPTS, "backpressure", Script(script, voters=voters))
+        run_scenario("backpressure", 0)
+
+    return play
+
+
+def new_holder(run, number):
+    holder = IdleHolder(run, number)
+    holder.start()
+    run._await("new session", lambda: holder.is_connected)
+    return holder
+
+
+def stop_writes(run, catch_up, flood, *machines):
+    for machine in machines:
+        catch_up.fail(machine)
+    flood(5.0)
+    assert run.leader().replica.has_backpressure
+    assert run.reached["write held back"]
+
+
+@pytest.mark.parametrize("voters", [0, 3], ids=["standalone", "cluster"])
+def test_sessions_and_reads_go_on_while_no_member_can_checkpoint(play, voters):
+    def steps(run, catch_up, flood, *machines):
+        bystander, dying = new_holder(run, 7), new_holder(run, 8)
+        session_id, dead_id = bystander.session_id, dying.session_id
+        run.let_pass(0.3)
+        stop_writes(run, catch_up, flood, *machines)
+        run.is_quiet = True
+        dying.die()
+        new_holder(run, 9)
+        bystander.line.break_off()
+        run._await("expiry", lambda: dead_id in run.reference.ended)
+        run._await("resume", lambda: bystander.is_connected)
+        bystander._ask(calls.read(calls.Op.EXISTS, b"/", False))
+        run._await("read", lambda: bystander.is_idle)
+        bystander._ask(calls.close_session())
+        assert bystander.session_id == session_id
+        assert session_id not in run.reference.ended
+        run._await("close", lambda: session_id in run.reference.ended)
+        assert run.leader().replica.has_backpressure
+        run.is_quiet = False
+
+    play(steps, voters)
+
+
+def test_the_leader_and_the_members_change_while_no_member_can_checkpoint(play):
+    def steps(run, catch_up, flood, first, *others):
+        stop_writes(run, catch_up, flood, first, *others)
+        first.end()
+        run._await("other leader", run.leader)
+        run.remove(first.number)
+        flood(2.0)
+
+    play(steps)
+
+
+def hang(run, machine):
+    machine.replica._checkpointer._pool._busy_until_s = run.world.now_s + 8
+
+
+@pytest.mark.parametrize("hangs", [False, True], ids=["fails", "hangs"])
+def test_b3_one_follower_lags_and_slows_nobody_down(play, hangs):
+    def steps(run, catch_up, flood, leader, _other, sick):
+        hang(run, sick) if hangs else catch_up.fail(sick)
+        flood(5.0, lambda: require(not leader.replica.has_backpressure, "B3", "writes are slowed down"))
+        assert sick.replica.last_index < leader.replica.last_index - 50
+        assert "checkpoint" in sick.replica.stall
+
+    play(steps)
+
+
+def test_a_follower_at_its_limit_takes_entries_when_the_quorum_needs_it(play):
+    def steps(run, catch_up, flood, leader, other, sick):
+        catch_up.fail(leader)  # so that it keeps its log
+        catch_up.fail(sick)
+        sick.replica._node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
+        run.clients[0]._ask(calls.set_data(b"/burst", b"more"))
+        run._await("lag", lambda: sick.replica.last_index < leader.replica.applied_index)
+        other.end()
+        new_holder(run, 7)
+        assert leader.replica.has_backpressure
+
+    play(steps)
+
+
+def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
+    def steps(run, catch_up, flood, server):
+        stop_writes(run, catch_up, flood, server)
+        server.run(lambda: server.replica._room_changed(False))
+        catch_up.mend()
+        run._await("checkpoint", lambda: not server.replica.has_backpressure)
+        assert server.replica._throttle.count
+        server.run(lambda: server.replica._room_changed(True))
+        run._await("the writes that waited", lambda: not server.replica._throttle.count)
+
+    play(steps, voters=0)
+
+
+@pytest.mark.parametrize(
+    ("part", "name", "fault", "failing"),
+    [
+        (Throttle, "tick", lambda *_: None, slice(None)),
+        (Backpressure, "refuses_entries", False, slice(2, None)),
+    ],
+    ids=["no throttle", "no refusal"],
+)
+def test_b2_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, failing):
+    monkeypatch.setattr(part, name, fault)
+    monkeypatch.setattr(Backpressure, "refuses_entries", False)
+    with pytest.raises(Violation, match="B2"):
+        play(lambda run, catch_up, flood, *machines: stop_writes(run, catch_up, flood, *machines[failing]))
+
+
+def test_some_seed_comes_to_each_situation():
+    missing = {"write held back", "write held back amid other trouble", "entries refused amid other trouble"}
+    for seed in itertools.islice(filter(has_backpressure, itertools.count()), 40):
+        missing -= (+run(seed).reached).keys()
+        if not missing:
+            break
+    assert not missing

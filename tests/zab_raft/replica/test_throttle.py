@@ -1,0 +1,81 @@
+"""Who waits under backpressure, and how the write rate falls."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from znoded.zab_raft.replica import throttle as throttle_module
+from znoded.zab_raft.replica.backpressure import UNLIMITED, write_rate
+from znoded.zab_raft.replica.machine import Flow
+from znoded.zab_raft.replica.own_proposals import OwnProposals
+from znoded.zab_raft.replica.throttle import Throttle
+
+LIMIT_BYTES = 80_000
+
+
+def flow_of(command):
+    """A command is its flow's letter, then W for a write, S for a session command or E for an expiry."""
+    return None if command[1:2] == b"E" else Flow(command[:1], command[1:2] == b"W")
+
+
+def limited(allowed_bytes=0):
+    own = OwnProposals(bytes)
+    throttle = Throttle(own, flow_of, LIMIT_BYTES)
+    throttle.tick(allowed_bytes, is_limited=True)
+    return throttle, own
+
+
+def test_the_rate_falls_steadily_from_half_of_the_limit_to_nothing_at_the_limit():
+    rates = [write_rate(LIMIT_BYTES * percent // 100, LIMIT_BYTES) for percent in range(49, 101)]
+    assert rates[0] == UNLIMITED
+    assert rates[-1] == write_rate(2 * LIMIT_BYTES, LIMIT_BYTES) == 0
+    assert all(0 < higher - lower < rates[1] / 20 for higher, lower in pairwise(rates[1:]))
+
+
+def test_a_small_write_passes_a_flood_and_a_large_one_is_not_starved():
+    throttle, own = limited()
+    flood = [b"aW%d" % number + bytes(1000) for number in range(3)]
+    throttle.add([*flood, b"bW"])
+    assert not own
+    throttle.tick(100, is_limited=True)
+    assert own.take() == [b"bW"]
+    for _ in range(10):
+        throttle.tick(100, is_limited=True)
+    assert own.take() == flood[:1]
+
+
+def test_session_commands_wait_only_for_their_own_flow_and_expiries_for_nothing():
+    throttle, own = limited()
+    throttle.add([b"aW", b"aS", b"bS", b"aE"])
+    assert own.take() == [b"bS", b"aE"]
+    throttle.tick(1000, is_limited=False)
+    throttle.add([b"aW2"])
+    assert own.take() == [b"aW", b"aS", b"aW2"]
+    assert (throttle.count, throttle.size_bytes) == (0, 0)
+
+
+def test_session_commands_have_a_bound_too_until_writes_go_on():
+    throttle, own = limited()
+    throttle.add([b"aS" + bytes(1000)] * 100)
+    assert own.size_bytes <= LIMIT_BYTES // 4 + 1000
+    own.applied(own.take())
+    throttle.add([b"bS", b"bE"])
+    assert own.take() == [b"bE"]
+    throttle.tick(1, is_limited=True)
+    throttle.add([b"cS"])
+    assert own.take() == [b"cS"]
+
+
+def test_new_sessions_cannot_add_waiting_writes_without_end(monkeypatch):
+    monkeypatch.setattr(throttle_module, "WAITING_BYTES_LIMIT", 1000)
+    throttle, own = limited()
+    throttle.add([b"aS", b"aW" + bytes(1000), b"bS"])
+    assert own.take() == [b"aS"]
+
+
+def test_what_waited_leaves_no_faster_than_the_log_takes_it():
+    throttle, own = limited()
+    throttle.add([b"aW" + bytes(1000)] * 50)
+    throttle.tick(LIMIT_BYTES, is_limited=False)
+    assert own.size_bytes <= LIMIT_BYTES // 8 + 1002
+    assert throttle.count
