@@ -146,3 +146,22 @@ def test_a_proxy_header_from_an_unlisted_address_is_named_in_the_log(tmp_path: P
         connection.server.dataReceived(b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n")
         connection.server.connectionLost()
     assert "its address is not in proxy_protocol_from" in formatEvent(events[0])
+
+
+@pytest.mark.parametrize("renegotiates", [False, True])
+def test_a_client_that_asks_to_renegotiate_is_closed(tmp_path: Path, renegotiates: bool) -> None:
+    """OpenSSL answers each attempt with an alert and reads on, past the backpressure of the protocol above it."""
+    connection, context = Connection(factory_in(tmp_path)), client_context()
+    context.set_max_proto_version(SSL.TLS1_2_VERSION)
+    connection.client = client = SSL.Connection(context, None)
+    client.set_connect_state()
+    connection.shake_hands()
+    client.send(b"ping")
+    if renegotiates:
+        client.renegotiate()
+    with suppress(SSL.WantReadError):
+        client.do_handshake()
+    with capturedLogs() as events:
+        connection.server.dataReceived(client.bio_read(1 << 16))
+    assert connection.socket.disconnected == renegotiates
+    assert ["renegotiate" in formatEvent(event) for event in events] == [True] * renegotiates

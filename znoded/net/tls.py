@@ -46,6 +46,7 @@ __all__ = [
 
 #: For TLS 1.2: forward secrecy and authenticated encryption only. TLS 1.3 has nothing else.
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20:!aNULL"
+NO_RENEGOTIATION_ALERT = 100
 VERSIONS = {"TLSv1.2": SSL.TLS1_2_VERSION, "TLSv1.3": SSL.TLS1_3_VERSION}
 #: By `client_auth`. Whoever dials always verifies.
 VERIFY_MODES = {"need": SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, "want": SSL.VERIFY_PEER}
@@ -154,10 +155,16 @@ def _set_protocols(context: SSL.Context, settings: TlsSettings) -> None:
     context.set_options(
         SSL.OP_NO_COMPRESSION | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_TICKET | SSL.OP_CIPHER_SERVER_PREFERENCE
     )
+    context.set_info_callback(_note_renegotiation)
     # Nothing is resumed: a client is judged by its certificate, and by the CA of now, each time it connects.
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
     if settings.dh_parameters:
         _load(context.load_tmp_dh, settings.dh_parameters, "Diffie-Hellman parameters")
+
+
+def _note_renegotiation(connection: Any, event: int, alert: int) -> None:
+    if event == SSL.SSL_CB_WRITE_ALERT and alert & 0xFF == NO_RENEGOTIATION_ALERT:
+        connection.tried_renegotiation = True
 
 
 def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:

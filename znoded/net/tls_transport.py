@@ -46,6 +46,10 @@ class TlsTransport(TLSMemoryBIOProtocol):
                 self._begin_handshake()
         elif self._has_received:
             super().dataReceived(data)  # type: ignore[no-untyped-call]
+            if getattr(self._tlsConnection, "tried_renegotiation", False):
+                # OpenSSL answers each attempt with an alert and reads on, whether or not the client reads.
+                self._complain("it asked to renegotiate TLS")
+                self.abortConnection()  # type: ignore[no-untyped-call]
         elif answer := self.factory.answer_plain(data):
             transport: Any = self.transport
             transport.write(answer)
@@ -77,9 +81,12 @@ class TlsTransport(TLSMemoryBIOProtocol):
             why = "it sent a PROXY header, but its address is not in proxy_protocol_from"
         elif why in ("wrong version number", "http request", "packet length too long"):
             why += " (the client does not speak TLS)"
+        self._complain(f"TLS handshake failed: {why}")
+
+    def _complain(self, why: str) -> None:
         peer = self.getPeer()  # type: ignore[no-untyped-call]
         host, port = getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
-        self.factory.complaints.add(host, port, f"TLS handshake failed: {why}")
+        self.factory.complaints.add(host, port, why)
 
 
 class FramedTlsTransport(TlsTransport):

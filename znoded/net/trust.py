@@ -23,7 +23,7 @@ SHOWN_SUBJECT_CHARACTERS = 200
 
 
 class TlsConnection(SSL.Connection):
-    """Keeps what the verification of the other end's certificates found."""
+    """Keeps what OpenSSL's callbacks found out about the other end."""
 
     #: The certificates that OpenSSL has passed, the other end's own first.
     passed: tuple[crypto.X509, ...] = ()
@@ -31,6 +31,8 @@ class TlsConnection(SSL.Connection):
     needs_namesake = False
     #: Why a certificate was refused.
     refusal = ""
+    #: Whether the other end asked to renegotiate, which is always refused.
+    tried_renegotiation = False
 
 
 class Trust:
