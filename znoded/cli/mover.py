@@ -199,7 +199,7 @@ class Mover:
         _require_small_items(survey)
         if survey["bytes"] > target.room_bytes:
             raise MoveFailed(
-                f"{name} needs {survey['bytes']} bytes, and limits.keyspace_bytes leaves room for "
+                f"{name} needs {survey['bytes']} bytes, and limits.keyspace_bytes or the memory leaves room for "
                 f"{max(target.room_bytes, 0)} at {url}"
             )
 

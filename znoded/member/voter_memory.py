@@ -37,7 +37,6 @@ class VoterMemory:
         replica.bus.on(FrameKind.MEMORY, self._reported)
 
     def start(self) -> None:
-        """The member has started."""
         self._timer.start(REPORT_INTERVAL_S)
 
     def stop(self) -> None:
@@ -45,7 +44,8 @@ class VoterMemory:
             self._timer.stop()
 
     def _report(self) -> None:
-        self._replica.bus.send(FrameKind.MEMORY, self._room_bytes().to_bytes(_REPORT_BYTES))
+        if self._replica.has_leader:
+            self._replica.bus.send(FrameKind.MEMORY, self._room_bytes().to_bytes(_REPORT_BYTES))
 
     def _reported(self, raft_id: int, report: bytes) -> None:
         replica, tree = self._replica, self._tree

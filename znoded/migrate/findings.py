@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from znoded.config import Config
 from znoded.migrate.checks import Check, Problem
 from znoded.migrate.errors import shown
+from znoded.tree import memory
 from znoded.tree.create import CONTAINER
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
@@ -51,6 +52,8 @@ def _sizes(tree: Tree, config: Config) -> Iterator[Problem]:
     if limits.keyspace_bytes and tree.keyspace_bytes >= limits.keyspace_bytes:
         full_tree = f"the tree has {tree.keyspace_bytes} bytes, so it could not grow"
         yield Problem(Check.LIMITS, f"{full_tree}: raise limits.keyspace_bytes")
+    if memory.estimate(tree) >= tree.memory_limit_bytes:
+        yield Problem(Check.LIMITS, "the tree fills the memory of the smallest voter, so it could not grow: add memory")
 
 
 def _sessions(tree: Tree, config: Config) -> Iterator[Problem]:

@@ -27,7 +27,7 @@ GRACE_S = 5.0
 ALARM_S = 10
 #: How long an orderly stop may take. With `GRACE_S` it stays below the 30 s after which Kubernetes kills by default.
 STOP_LIMIT_S = 15.0
-OUT_OF_MEMORY = b"znoded is exiting: out of memory; raise the memory limit or lower limits.keyspace_bytes\n"
+OUT_OF_MEMORY = b"znoded is exiting: out of memory; raise the memory limit or lower limits.memory_bytes\n"
 _NO_THREAD = ("can't start new thread",)
 
 log = Logger()

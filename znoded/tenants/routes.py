@@ -83,7 +83,8 @@ class Moves:
             "occupied": (occupied or b"").decode(),
             "zxid": tree.zxid,
             "lead": tree.jumps.lead,
-            "room_bytes": tree.keyspace_limit_bytes - tree.keyspace_bytes,
+            "room_bytes": min(tree.keyspace_limit_bytes, tree.memory_limit_bytes - tree.overhead_bytes)
+            - tree.keyspace_bytes,
             "is_restored": tree.jumps.precedes_loss(placement.start_zxid),
         }
 
@@ -157,7 +158,7 @@ class Moves:
             message = "the step was not committed in time; it is safe to repeat"
             raise outcome_unknown(message) from None
         if error == ErrorCode.QUOTA_EXCEEDED:
-            raise conflict("the copy does not fit within limits.keyspace_bytes")
+            raise conflict("the copy does not fit within limits.keyspace_bytes or the memory")
         if error == ErrorCode.NODE_EXISTS:
             raise conflict(f"it already has {(occupied_path(tree, step.name) or b'the path').decode()}")
         if error:

@@ -1,0 +1,67 @@
+"""How a process divides its memory, and what it logs and exports about it."""
+
+import errno
+
+import pytest
+from twisted.internet.task import Clock
+from twisted.logger import LogLevel, capturedLogs, formatEvent
+
+from znoded.config import parse
+from znoded.config.memory import fitted, tree_room_bytes
+from znoded.member.replication import cell_options
+from znoded.member.tree_machine import TreeMachine
+from znoded.net.memory import MemoryLimit
+from znoded.server.memory_monitor import INTERVAL_S, MemoryMonitor
+from znoded.server.state import tree_options
+from znoded.tree.tables import NODES
+from znoded.tree.tree import Tree
+
+MIB = 1 << 20
+
+
+@pytest.mark.parametrize(("memory_mib", "room_mib"), [(96, 6), (256, 64), (512, 224), (1024, 544), (4096, 2976)])
+def test_the_room_for_the_tree(memory_mib, room_mib):
+    assert tree_room_bytes(parse({}), memory_mib * MIB) == room_mib * MIB
+
+
+def test_buffers_shrink_with_the_memory_unless_they_are_set():
+    config = parse({"limits": {"outstanding_bytes": 50 * MIB}})
+    small, large = fitted(config, 256 * MIB), fitted(config, 2048 * MIB)
+    assert (small.limits.outstanding_bytes, small.log.checkpoint_bytes) == (50 * MIB, 2 * MIB)
+    assert (cell_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 8 * MIB)
+    assert (cell_options(large), tree_options(large)) == (cell_options(config), tree_options(config))
+
+
+@pytest.mark.parametrize(("used_mib", "is_read"), [(10, True), (60, False)])
+def test_a_snapshot_is_read_ahead_only_if_it_fits_beside_the_tree(used_mib, is_read):
+    tree = Tree()
+    tree.keyspace_bytes = used_mib * MIB
+    machine = TreeMachine(tree, None, None, False, fitted(parse({}), 256 * MIB))
+    rows = [(b"/%d" % n, bytes(MIB)) for n in range(5)]
+    assert machine.read_ahead(lambda _table: rows)(NODES) == (dict(rows) if is_read else rows)
+
+
+def test_it_follows_the_limit_and_warns_once_each_time_the_tree_comes_near():
+    clock, tree, limits = Clock(), Tree(), [MemoryLimit(256 * MIB, "a test")]
+
+    def read_limit():
+        if not limits:
+            raise OSError(errno.EMFILE, "Too many open files")
+        return limits.pop()
+
+    def warnings_at(used_mib):
+        tree.keyspace_bytes = used_mib * MIB
+        events.clear()
+        clock.advance(INTERVAL_S)
+        return sum(event["log_level"] is LogLevel.warn for event in events)
+
+    monitor = MemoryMonitor(parse({}), clock, read_limit, [tree])
+    with capturedLogs() as events:
+        monitor.start()
+        assert "leave 64 MiB for the tree, which is less than limits.keyspace_bytes" in formatEvent(events[0])
+        assert list(map(warnings_at, (50, 52, 60, 50, 52, 40, 52))) == [0, 1, 0, 0, 0, 0, 1]
+        limits.append(MemoryLimit(255 * MIB, "a test"))
+        assert (warnings_at(1), monitor.room_bytes) == (0, 64 * MIB)
+        limits.append(MemoryLimit(4096 * MIB, "a test"))
+        assert (warnings_at(60), monitor.room_bytes) == (0, 2976 * MIB)
+    assert [metric.value // MIB for metric in monitor.metrics()] == [4096, 2976, 60]
