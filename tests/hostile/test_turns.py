@@ -139,12 +139,12 @@ def test_a_burst_of_lists_delays_no_turn_and_no_small_request(house: House) -> N
 
 
 @pytest.mark.parametrize("large", [get_children(7, b"/wide"), get_data(7, b"/big"), get_data(7, b"/") * 1000], ids=len)
-def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(house: House, large, monkeypatch) -> None:
+def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(house: House, large) -> None:
     bystander, others = house.client(), [house.client() for _ in range(50)]
     bystander.send(create(1, b"/big", bytes(500_000)))
     fill(house, bystander)
-    monkeypatch.setattr(house.member.pipeline, "_settle", slowed(house, house.member.pipeline._settle))
     for each in others:
+        each.transport.write = slowed(house, each.transport.write)
         receive(each, large)
     receive(bystander, get_data(1, b"/"))
     assert xids(bystander) == []
