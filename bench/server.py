@@ -48,6 +48,8 @@ class Server:
         self.tls: Tls | None = None
         self.environment = {**os.environ, **environment}
         self.log_path = self.directory / "server.log"
+        #: RLIMIT_DATA of the process; 0: none.
+        self.memory_limit_bytes = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     def prepare(self) -> list[str]:
@@ -59,6 +61,11 @@ class Server:
         if self._process is None:
             raise ServerError(f"{self.name} is not running: call start() first")
         return self._process.pid
+
+    @property
+    def has_died(self) -> bool:
+        """Its process has ended without `stop` or `kill`."""
+        return self._process is not None and self._process.poll() is not None
 
     @property
     def ports(self) -> list[int]:
@@ -74,6 +81,8 @@ class Server:
         """Start the process."""
         self.directory.mkdir(parents=True, exist_ok=True)
         command = self.prepare()
+        if self.memory_limit_bytes:
+            command = ["sh", "-c", f'ulimit -d {self.memory_limit_bytes // 1024} && exec "$@"', "sh", *command]
         with self.log_path.open("ab") as log:
             self._process = subprocess.Popen(
                 command,
@@ -98,9 +107,9 @@ class Server:
         deadline = time.monotonic() + START_TIMEOUT_S
         while b"Mode: " not in four_letter_word(self.client_port, b"srvr"):
             if self._process.poll() is not None:
-                raise ServerError(f"{self.name} exited with {self._process.returncode}, see {self._log_end()}")
+                raise ServerError(f"{self.name} exited with {self._process.returncode}, see {self.log_end()}")
             if time.monotonic() > deadline:
-                raise ServerError(f"{self.name} does not serve after {START_TIMEOUT_S} s, see {self._log_end()}")
+                raise ServerError(f"{self.name} does not serve after {START_TIMEOUT_S} s, see {self.log_end()}")
             time.sleep(POLL_INTERVAL_S)
 
     def stop(self) -> None:
@@ -124,10 +133,14 @@ class Server:
 
     def anonymous_bytes(self) -> int:
         """The process's anonymous resident memory (RssAnon of proc(5)): what it holds beyond its files."""
+        return self.memory_bytes("RssAnon")
+
+    def memory_bytes(self, field: str) -> int:
+        """A field of the process's status in proc(5), such as VmHWM."""
         status = Path(f"/proc/{self.pid}/status").read_text()
-        found = re.search(r"^RssAnon:\s+(\d+) kB$", status, re.MULTILINE)
+        found = re.search(rf"^{field}:\s+(\d+) kB$", status, re.MULTILINE)
         if found is None:
-            raise ServerError(f"/proc/{self.pid}/status has no RssAnon: Linux 4.5 or later is needed to weigh a server")
+            raise ServerError(f"/proc/{self.pid}/status has no {field}: Linux 4.5 or later is needed to weigh a server")
         return int(found[1]) * 1024
 
     def child_pids(self) -> list[int]:
@@ -138,7 +151,8 @@ class Server:
         """When a file of its checkpoints was last written to; 0 when there is none."""
         return max((path.stat().st_mtime_ns for path in self.directory.glob(self.checkpoint_pattern)), default=0)
 
-    def _log_end(self) -> str:
+    def log_end(self) -> str:
+        """The name of its log, and the last lines."""
         lines = self.log_path.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
         return "\n".join([f"{self.log_path}:", *lines])
 

@@ -40,7 +40,7 @@ class Znoded(Server):
         super().__init__(directory, client_port, {"PYTHONPATH": str(REPOSITORY)})
         self.admin_port = admin_port
         self.data_dir = self.directory / "data"
-        #: More lines for the table `[limits]`.
+        #: More lines for the table `[limits]`; other tables may follow them.
         self.limits = ""
         #: More options for the command line.
         self.arguments: list[str] = []
@@ -57,7 +57,7 @@ class Znoded(Server):
             with suppress(OSError), urllib.request.urlopen(url, timeout=2):
                 return
             time.sleep(POLL_INTERVAL_S)
-        raise ServerError(f"{self.name} is not ready after {START_TIMEOUT_S} s, see {self._log_end()}")
+        raise ServerError(f"{self.name} is not ready after {START_TIMEOUT_S} s, see {self.log_end()}")
 
     def configuration(self) -> str:
         """The text of its configuration file."""

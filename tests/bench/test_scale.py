@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import costs, scale
+from bench import costs, scale, starts
 from bench.driver import FAULTS
 from bench.server import cpu_seconds
 
@@ -63,3 +63,13 @@ def test_costs_are_measured_for_each_process(tmp_path: Path, monkeypatch: pytest
     assert costs.main([*size, *places, "--port", str(FIRST_PORT + 30), *files(tmp_path)]) == 0
     rows = json.loads((tmp_path / "results.json").read_text())["costs"]
     assert [list(row["microseconds"]) for row in rows] == [list(costs.ROLES)] * 5 + [["worker"]] * 3 + [["upstream"]]
+
+
+@pytest.mark.slow
+@needs_compiler
+def test_starts_are_measured_for_one_znode(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    size = ["--znodes", "2000", "--size", "10000"]
+    assert starts.main([*size, "--port", str(FIRST_PORT + 60), "--directory", str(tmp_path)]) == 0
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in capsys.readouterr().out.splitlines()[2:]]
+    assert [row[:2] for row in rows] == [["kill -9", "2,000"], ["stop", "2,000"]]
+    assert all(int(row[-1].replace(",", "")) > 5000 for row in rows)
