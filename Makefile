@@ -22,6 +22,8 @@ SEEDS ?= 1000
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
 LOGS ?= 200
+MINUTES ?= 20
+MEMORY_MB ?= 700
 CONSUMERS ?= solr clickhouse spark zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.14
@@ -43,7 +45,7 @@ AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py test
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint bench interop tools helm minio newest-python containers consumers migration crash drill partitions sim replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint bench interop tools helm minio newest-python containers consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
 
 help: ## this list
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -107,6 +109,9 @@ crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 s
 drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
 	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
+
+soak: $(VENV)/installed-test ## three members and a proxy, overloaded for MINUTES=20 with MEMORY_MB=700 each: all they use must level off
+	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
 
 partitions: $(VENV)/installed-test ## packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
 	$(BIN)/python -m tests.partitions $(SCENARIOS)

@@ -1,0 +1,176 @@
+"""Three members and a proxy, each under a memory cap, get more load than they can take.
+
+One follower is away for a fifth of the time, first frozen and then killed, and returns under load. The run fails if a
+process dies, memory, descriptors or disk use still grow in the last quarter, the follower does not catch up under load,
+or a bystander loses its session. Times are only reported.
+"""
+
+import argparse
+import logging
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from contextlib import ExitStack, closing, suppress
+from itertools import count
+from pathlib import Path
+
+from bench.cell import Cell
+from bench.driver import CACHE
+from bench.server import ServerError, four_letter_word
+from bench.tier import Proxy, large_members
+from tests.soak import load
+from tests.soak.bystander import Bystander
+from tests.soak.usage import MB, SLACK, growth, usage_of
+
+#: So small that the history reaches its limit early in the run.
+HISTORY = "[history]\nbytes = 33554432\n"
+#: As shares of the run: when the follower is frozen, killed and started, and where the two compared windows begin.
+FROZEN, KILLED, BACK, EARLIER, LATER = 0.1, 0.2, 0.3, 0.5, 0.75
+SAMPLE_S = 1
+ROWS = 20
+
+
+class Soak:
+    """`servers` are by name, and `absent` is the one that will be away."""
+
+    def __init__(self, servers, absent, seconds):
+        self._servers, self._absent, self._seconds = servers, absent, seconds
+        #: By process and resource, pairs of the share of the run and the value.
+        self._samples = defaultdict(list)
+        self._steps = [
+            (FROZEN, "frozen", lambda: os.kill(absent.pid, signal.SIGSTOP)),
+            (KILLED, "killed", absent.kill),
+            (BACK, "started", absent.launch),
+        ]
+        self._zxid = self._row = self._row_s = self._row_writes = 0
+        self._has_caught_up = False
+
+    def run(self, counts):
+        """Prints a table as it goes, and yields what went wrong."""
+        print(f"each row has the peaks since the last, of {' '.join(self._servers)}")
+        print(f"{'s':>5} {'writes/s':>8}", *(f"| {resource:<19}" for resource in SLACK))
+        began_s = time.monotonic()
+        while (now_s := time.monotonic() - began_s) < self._seconds:
+            time.sleep(SAMPLE_S)
+            if dead := [name for name, server in self._servers.items() if server.has_died]:
+                yield from (f"{name} died after {now_s:.0f} s, see {self._servers[name].log_end()}" for name in dead)
+                return
+            self._sample(now_s / self._seconds)
+            self._move_follower(now_s)
+            if now_s + SAMPLE_S >= (self._row + 1) * self._seconds / ROWS:
+                self._print_row(now_s, counts()["writes"])
+        if not self._has_caught_up:
+            yield "the follower did not catch up"
+        for name, resource in self._samples:
+            earlier, later = self._window(name, resource, EARLIER, LATER), self._window(name, resource, LATER)
+            if grown := growth(earlier, later, SLACK[resource]):
+                yield f"{name} does not level off: {resource} grew by {grown:.0f} from the third quarter to the last"
+
+    def _sample(self, share):
+        for name, server in self._servers.items():
+            with suppress(ServerError, OSError):  # it is away, or has just died
+                for resource, value in usage_of(server).items():
+                    self._samples[name, resource].append((share, value))
+
+    def _window(self, name, resource, begin, end=1):
+        return [value for share, value in self._samples[name, resource] if begin <= share < end]
+
+    def _move_follower(self, now_s):
+        if self._steps:
+            if now_s >= self._steps[0][0] * self._seconds:
+                _, what, act = self._steps.pop(0)
+                act()
+                print(f"{now_s:5.0f} the follower is {what}")
+        elif not self._has_caught_up:
+            # It has what the others had at the sample before.
+            self._has_caught_up = 0 < self._zxid <= zxid_of(self._absent)
+            self._zxid = max(zxid_of(server) for server in self._servers.values() if server is not self._absent)
+            if self._has_caught_up:
+                print(f"{now_s:5.0f} the follower has caught up")
+
+    def _print_row(self, now_s, writes):
+        def peak(name, resource):
+            values = self._window(name, resource, self._row_s / self._seconds)
+            return f"{max(values):4.0f}" if values else "   -"
+
+        rate = (writes - self._row_writes) / max(now_s - self._row_s, SAMPLE_S)
+        columns = (" ".join(["|", *(peak(name, resource) for name in self._servers)]) for resource in SLACK)
+        print(f"{now_s:5.0f} {rate:8.0f}", *columns)
+        self._row, self._row_s, self._row_writes = self._row + 1, now_s, writes
+
+
+def zxid_of(server):
+    """0 if it does not serve."""
+    found = re.search(rb"Zxid: (0x\w+)", four_letter_word(server.client_port, b"srvr"))
+    return int(found[1], 16) if found else 0
+
+
+def start(directory, options, running):
+    """The servers by their roles at the start."""
+    ports = count(options.port)
+    members = large_members(directory, ports)
+    proxy, cell = Proxy(directory, next(ports), members), Cell(members)
+    for member in members:
+        member.limits += HISTORY
+    for server in *members, proxy:
+        server.memory_limit_bytes = options.memory_mb * MB
+        running.callback(shutil.rmtree, server.directory / "data", ignore_errors=True)
+        running.callback(server.kill)
+    cell.start()
+    proxy.start()
+    leader = cell.leader()
+    follower, absent = (member for member in members if member is not leader)
+    return {"leader": leader, "follower": follower, "absent": absent, "proxy": proxy}
+
+
+def soak(directory, options):
+    """What went wrong."""
+    seconds = options.minutes * 60
+    with ExitStack() as running:
+        servers = start(directory, options, running)
+        ports = [server.client_port for name, server in servers.items() if name != "absent"]
+        load.fill(ports[0])
+        bystander = running.enter_context(closing(Bystander(ports)))
+        began_s = time.monotonic()
+        with load.running(ports, seconds + load.TIMEOUT_S) as counts:
+            faults = list(Soak(servers, servers["absent"], seconds).run(counts))
+            done, elapsed_s = counts(), time.monotonic() - began_s
+        print("load:", ", ".join(f"{kind} {total} ({total / elapsed_s:.1f}/s)" for kind, total in done.items()))
+        faults += [f"no {kind} were answered" for kind in load.WORK if not done[kind]]
+        if not bystander.has_its_session():
+            faults.append("the bystander lost its session")
+        for kind, latencies_s in bystander.latencies_s.items():
+            ordered = sorted(latencies_s) or [0]
+            p50, p99, worst = (1000 * ordered[int(share * (len(ordered) - 1))] for share in (0.5, 0.99, 1))
+            print(f"bystander: {len(latencies_s)} {kind}s, p50 {p50:.0f} ms, p99 {p99:.0f} ms, worst {worst:.0f} ms")
+        print(f"bystander: {bystander.disconnects} disconnects")
+    return faults
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
+    add = parser.add_argument
+    add("--minutes", type=float, default=20, help="at least 1 (default 20)")
+    add("--memory-mb", type=int, default=700, help="RLIMIT_DATA of each process (default 700)")
+    add("--port", type=int, default=21890, help="first of 10 ports to use (default 21890)")
+    options = parser.parse_args()
+    if options.minutes < 1:
+        parser.error("--minutes must be at least 1")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    sys.stdout.reconfigure(line_buffering=True)
+    logging.getLogger("kazoo").setLevel(logging.CRITICAL)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    directory = Path(tempfile.mkdtemp(dir=CACHE, prefix="soak-"))
+    print(f"the servers' logs are in {directory}")
+    if faults := soak(directory, options):
+        sys.exit("\n".join(f"FAILED: {fault}" for fault in faults))
+    print("passed")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,56 @@
+"""An ordinary client beside the load. It holds an ephemeral znode, and reads and writes at a slow pace."""
+
+import threading
+import time
+from contextlib import suppress
+
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import KazooException
+from kazoo.handlers.threading import KazooTimeoutError
+
+SESSION_TIMEOUT_S = 10
+PACE_S = 0.1
+PATIENCE_S = 60
+PATH = "/bystander"
+
+
+class Bystander:
+    """`latencies_s` include the requests that failed."""
+
+    def __init__(self, ports):
+        self._client = KazooClient(",".join(f"127.0.0.1:{port}" for port in ports), SESSION_TIMEOUT_S)
+        self._client.start(PATIENCE_S)
+        self._client.create_async(PATH, ephemeral=True).get(timeout=PATIENCE_S)
+        self._session_id = self._client.client_id[0]
+        self._states = []
+        self._client.add_listener(self._states.append)
+        self.latencies_s = {"read": [], "write": []}
+        self._is_done = threading.Event()
+        threading.Thread(target=self._run, daemon=True).start()
+
+    @property
+    def disconnects(self):
+        return self._states.count(KazooState.SUSPENDED)
+
+    def has_its_session(self):
+        deadline_s = time.monotonic() + PATIENCE_S
+        while time.monotonic() < deadline_s:
+            with suppress(KazooException, KazooTimeoutError):
+                stat = self._client.exists_async(PATH).get(timeout=PATIENCE_S)
+                return stat is not None and stat.ephemeralOwner == self._session_id
+            time.sleep(PACE_S)
+        return False
+
+    def close(self):
+        self._is_done.set()
+        self._client.stop()
+        self._client.close()
+
+    def _run(self):
+        calls = {"read": lambda: self._client.get_async(PATH), "write": lambda: self._client.set_async(PATH, b"here")}
+        while not self._is_done.wait(PACE_S):
+            for kind, call in calls.items():
+                began_s = time.monotonic()
+                with suppress(KazooException, KazooTimeoutError):
+                    call().get(timeout=PATIENCE_S)
+                self.latencies_s[kind].append(time.monotonic() - began_s)
