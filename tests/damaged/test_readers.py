@@ -165,3 +165,10 @@ def test_der_that_is_nested_deeply_or_has_an_endless_identifier(readers):
     assert "nested more than" in refusal(readers["pkcs12"], b"\x30\x80" * 100 + bytes(200))
     checksum = der(0x30, der(0x30, der(6, b"\xff" * MIB), der(0x30)), der(4))
     assert "object identifier of" in refusal(readers["pkcs12"], der(0x30, der(2, b"\3"), der(0x30), checksum))
+
+
+@pytest.mark.parametrize("find", [bytes.index, bytes.rindex], ids=["of the key", "trusted"])
+def test_a_certificate_in_a_store_that_only_openssl_refuses(readers, find):
+    (valid,) = readers["jks"].valid
+    at = find(valid, der(0x0C, b"ca"))
+    assert "invalid utf8string" in refusal(readers["jks"], valid[:at] + der(0x0C, b"\xff\xff") + valid[at + 4 :])

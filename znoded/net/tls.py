@@ -206,7 +206,7 @@ def _use_keys(path: str, keys: list[KeyEntry], context: SSL.Context) -> None:
             context.check_privatekey()
         for certificate in dict.fromkeys(each for key in keys for each in key.chain[1:]):
             context.add_extra_chain_cert(certificate)
-    except (SSL.Error, TypeError) as error:
+    except (SSL.Error, crypto.Error, TypeError) as error:
         raise TlsFilesError(f"{path} cannot be used for TLS: {explained(error)}") from error
 
 
@@ -217,9 +217,12 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     assert store is not None
     if is_binary_store(settings.ca):
         certificates = load_trusted(settings.ca, settings.ca_password.read())
-        for certificate in certificates:
-            store.add_cert(crypto.X509.from_cryptography(certificate))
-            context.add_client_ca(certificate)
+        try:
+            for certificate in certificates:
+                store.add_cert(crypto.X509.from_cryptography(certificate))
+                context.add_client_ca(certificate)
+        except (SSL.Error, crypto.Error) as error:
+            raise TlsFilesError(f"{settings.ca} cannot be used for TLS: {explained(error)}") from error
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
@@ -241,13 +244,13 @@ def _load(load: Callable[[str], Loaded], path: str, expected: str) -> Loaded:
         return load(path)
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
-    except (SSL.Error, TypeError, ValueError, UnsupportedAlgorithm) as error:
+    except (SSL.Error, crypto.Error, TypeError, ValueError, UnsupportedAlgorithm) as error:
         why = explained(error)
         raise TlsFilesError(f"{path} cannot be used for TLS: it must hold, as PEM, {expected} ({why})") from error
 
 
 def explained(error: BaseException) -> str:
     """The text of an error; for one of OpenSSL, its reasons without library and function names."""
-    if isinstance(error, SSL.Error) and error.args and isinstance(error.args[0], list):
+    if isinstance(error, SSL.Error | crypto.Error) and error.args and isinstance(error.args[0], list):
         return "; ".join(reason for _, _, reason in error.args[0] if reason)
     return str(error)
