@@ -174,7 +174,8 @@ class Reads:
         """The paths of a wide znode's children, as they were at this revision or at any time since."""
         while (known := self._sorted.get(parent)) is None or known[0] < revision:
             if parent in self._sorting:  # readers of the same znode share one sort
-                self._sorting[parent].append(done := Deferred())
+                done: Deferred[None] = Deferred()
+                self._sorting[parent].append(done)
                 await scheduled(self.clock, done, SLICE_LANE)
             else:
                 return await self._sort(parent)
