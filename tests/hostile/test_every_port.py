@@ -35,6 +35,8 @@ MIB = 1 << 20
 FLOOD_BYTES = 48 * MIB
 #: The flood has stopped when it has not advanced during so many of the server's reactor turns.
 IDLE_TURNS = 60
+#: So many requests come one by one at first, so that the server is still reading when its output backs up.
+SLOW_REQUESTS = 40
 KEYS = 7
 BALANCER = "127.0.0.2"
 WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -215,7 +217,8 @@ class Flood:
     def send(self):
         """Whether the server took more."""
         requests, size_bytes = [self.unsent], len(self.unsent)
-        while not self.unsent and size_bytes < 16_000:
+        batch_bytes = 1 if self.count < SLOW_REQUESTS else 16_000
+        while not self.unsent and size_bytes < batch_bytes:
             requests.append(self.traffic.request(self.count))
             size_bytes += len(requests[-1])
             self.count += 1
@@ -272,7 +275,7 @@ def test_a_client_that_does_not_read(servers, kind, name, how):
             with suppress(ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
                 while idle_turns < IDLE_TURNS and flood.sent_bytes < FLOOD_BYTES:
                     idle_turns = 0 if flood.send() else idle_turns + 1
-                    if idle_turns:
+                    for _ in range(5 if flood.count < SLOW_REQUESTS else min(idle_turns, 1)):
                         probe.request("GET", "/healthz")
                         assert probe.getresponse().read() == b"ok\n"
         assert server.memory_bytes() - before_bytes < traffic.max_growth_bytes
