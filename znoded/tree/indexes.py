@@ -54,6 +54,8 @@ class Indexes:
 
     def changed(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
         """A znode was created, set or deleted, or its ACL changed."""
+        if not (added_nodes or added_data_bytes or added_acl_bytes):
+            return
         if self.credit <= 1:
             self.clear()
             return
@@ -102,7 +104,7 @@ class Indexes:
                 else:
                     stack.append(_Walk(tree, parent))
                 continue
-            if walk.steps >= KEPT_FROM_STEPS:
+            if walk.steps >= KEPT_FROM_STEPS or (walk.parent == top and walk.below[0] >= KEPT_FROM_STEPS):
                 self._below[walk.parent] = walk.below
                 self._tops.add(walk.parent)
                 self.credit += walk.steps
