@@ -29,8 +29,9 @@ from tests.tree.world import (
     delete,
     set_data,
 )
-from znoded.feature_level import CURRENT
+from znoded.feature_level import CURRENT, Level
 from znoded.jute import multi, txns
+from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op, WatcherType
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_strings, encode_ustring
 from znoded.jute.records import Acl, PathWatchRequest, ReconfigRequest
@@ -46,7 +47,7 @@ from znoded.tree.moves.copy import Item
 from znoded.tree.receipts import receipts_command
 from znoded.tree.tables import take_everything
 from znoded.tree.tenants.state import ROOT as POLICIES
-from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
+from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS, MAX_ADDED_ACL_ENTRIES
 from znoded.tree.txn_records import NONE_FAILED, Compare, Kind, Relation, Target, TxnOp, TxnReply, TxnRequest
 from znoded.tree.znode import new_stat
 from znoded.watches.catch_up import catch_up
@@ -322,7 +323,7 @@ def small_commands(scene, count):
         assert scene.user.send(DECIDED_RECONFIG, encode_int(0) + encode_buffer(b"roster") * 2)[0] == 0
         scene.ok(proposals.new_roster(0, b"%d" % n, b"text"))
         scene.ok(proposals.new_term(0, 1, SECRET, scene.tree.options, CURRENT))
-        scene.ok(memory.command(0, {1: 1 << 40}))
+        scene.ok(memory.command(0, 1, {1: 1 << 40}))
         scene.ok(alarms.raise_command(alarms.Alarm(b"member 1", 1, 1)))
         scene.ok(alarms.clear_command(0, scene.tree.alarms.values()))
 
@@ -475,3 +476,27 @@ def test_every_kind_of_command_and_read_has_a_case():
 def test_it_finds_a_walk_that_is_repeated(monkeypatch, module, threshold, case, shape):
     monkeypatch.setattr(module, threshold, 10**9)
     assert multiplies(CASES[case], shape)
+
+
+def test_a_txn_reads_its_acl_once_for_all_the_parents_that_it_creates(house, client):
+    def work(name, depth, entries):
+        long = tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(entries))
+        op = TxnOp(Kind.CREATE, name * depth, b"", long, 0, -1, None, True)
+        steps = work_of(partial(client.send, TXN, TxnRequest(0, (), (op,), ()).encode()))
+        assert house.acl(name) == house.acl(name * depth) == long
+        return steps
+
+    assert work(b"/a", 40, 200) - work(b"/b", 20, 200) < TOLERANCE * (work(b"/c", 40, 5) - work(b"/d", 20, 5))
+
+
+@pytest.mark.parametrize(("level", "more", "fits"), [(CURRENT, 0, True), (CURRENT, 1, False), (Level.SAFETY, 1, True)])
+def test_the_entries_that_auth_adds_in_one_multi_are_limited(house, level, more, fits):
+    house.apply(proposals.new_term(1, 1, SECRET, house.tree.options, level))
+    client = house.session(FIRST_SESSION, *((b"digest", b"%d:hash" % n) for n in range(1000)))
+    count = MAX_ADDED_ACL_ENTRIES // 999 + more
+    creates = [create(b"/%d" % n, acl=(Acl(31, b"auth", b""),)) for n in range(count)]
+    if not fits:
+        assert client.multi_errors(*creates)[-1] == ErrorCode.QUOTA_EXCEEDED
+        client.multi(creates.pop())
+    client.multi(*creates)
+    assert len(house.children(b"/")) == count + 1

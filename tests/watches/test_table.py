@@ -260,3 +260,10 @@ def test_all_watches_are_listed_with_their_ways(watches: Watches[str]) -> None:
     watches.add_persistent(b"/b", "w")
     watches.add_recursive(b"/", "v")
     assert list(watches.all()) == [("w", b"/a", False, False), ("w", b"/b", True, False), ("v", b"/", True, True)]
+
+
+def test_a_recursive_watch_stays_when_another_watcher_of_its_path_leaves(watches: Watches[str]) -> None:
+    for watcher in "ab":
+        watches.add_recursive(b"/top", watcher)
+    watches.drop("a")
+    assert watches.fire(CREATED, b"/top" + b"/d" * 500_000) == ["b"]

@@ -30,6 +30,7 @@ from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
 from znoded.net.scheduler import scheduler_of
+from znoded.path_index import PathIndex
 from znoded.tree.history.history import Change, Compacted
 from znoded.tree.history.segment import Unreadable
 
@@ -60,6 +61,7 @@ class Feed:
         self._moves_seen = 0
         self._groups: dict[object, Group] = {}
         self._by_path: dict[bytes, dict[Group, None]] = {}
+        self._paths = PathIndex()
         #: The groups with lines in their queues.
         self.unwritten: dict[Group, None] = {}
         self._ready: deque[Stream] = deque()
@@ -103,6 +105,7 @@ class Feed:
             self.advance()
             group = self._groups[key] = make()
             self._by_path.setdefault(group.path, {})[group] = None
+            self._paths.add(group.path)
         group.streams[stream] = None
         return group
 
@@ -119,6 +122,7 @@ class Feed:
             del self._by_path[group.path][group]
             if not self._by_path[group.path]:
                 del self._by_path[group.path]
+                self._paths.discard(group.path)
 
     def paths(self) -> list[bytes]:
         """The keys, prefixes and elections that streams follow."""
@@ -238,13 +242,8 @@ class Feed:
 
     def _watching(self, path: bytes) -> Iterator[Group]:
         """The groups that watch a path, or all below one above it."""
-        yield from self._by_path.get(path, ())
-        end = path.rfind(b"/")
-        while end > 0:
-            yield from (group for group in self._by_path.get(path[:end], ()) if group.is_prefix)
-            end = path.rfind(b"/", 0, end)
-        if path != b"/":
-            yield from (group for group in self._by_path.get(b"/", ()) if group.is_prefix)
+        for top in reversed(self._paths.at_or_above(path)):
+            yield from [group for group in self._by_path.get(top, ()) if top == path or group.is_prefix]
 
     # ---- the clock
 

@@ -6,7 +6,7 @@ import base64
 import hashlib
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import cached_property, lru_cache
 from typing import TypeAlias
 
@@ -135,7 +135,7 @@ def digest_id(user_password: bytes) -> bytes:
     return user + b":" + base64.b64encode(hashlib.sha1(user_password).digest())
 
 
-def allowed(acl: Acls | None, perms: int, identities: Iterable[Identity]) -> bool:
+def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> bool:
     """Whether one of `identities` has one of the rights `perms` by `acl` (None: the open one)."""
     if acl is None:
         return True
@@ -149,17 +149,14 @@ def allowed(acl: Acls | None, perms: int, identities: Iterable[Identity]) -> boo
     return False
 
 
-def _matches(scheme: bytes | None, acl_id: bytes | None, identities: Iterable[Identity]) -> bool:
-    for identity_scheme, identity_id in identities:
-        if identity_scheme != scheme:
-            continue
-        if identity_id == acl_id:
-            return True
-        if scheme == b"ip" and _address_matches(identity_id, acl_id or b""):
-            return True
-        if scheme == b"sasl" and identity_id == b"super":
-            return True
-    return False
+def _matches(scheme: bytes | None, acl_id: bytes | None, identities: Collection[Identity]) -> bool:
+    if (scheme, acl_id) in identities:
+        return True
+    if scheme == b"ip":
+        for identity_scheme, address in identities:
+            if identity_scheme == scheme and _address_matches(address, acl_id or b""):
+                return True
+    return scheme == b"sasl" and (b"sasl", b"super") in identities
 
 
 def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptions) -> Acls:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import LONG
-from znoded.tree.acl import Acls
+from znoded.tree.acl import Acls, size_bytes
 from znoded.tree.commands import SET_MEMORY, encode_command
 from znoded.tree.refusal import Refused
 
@@ -28,6 +28,9 @@ ZNODE_BYTES = 400
 PARENT_BYTES = 400
 ACL_BYTES = 144
 ACL_ENTRY_BYTES = 176
+#: With more entries an ACL also keeps an index and its encoded form (`acl.LongAcl`): this, and twice its size.
+UNINDEXED_ACL_ENTRIES = 4
+ACL_INDEX_BYTES = 2048
 
 _VOTER = struct.Struct(">Bq")
 
@@ -43,7 +46,10 @@ def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
 
 def acl_overhead(path: bytes, acl: Acls | None) -> int:
     """What a znode's ACL adds, as if no other znode shared it. None is the open one."""
-    return 0 if acl is None else ACL_BYTES + len(path) + ACL_ENTRY_BYTES * len(acl)
+    if acl is None:
+        return 0
+    index_bytes = ACL_INDEX_BYTES + 2 * size_bytes(acl) if len(acl) > UNINDEXED_ACL_ENTRIES else 0
+    return ACL_BYTES + len(path) + ACL_ENTRY_BYTES * len(acl) + index_bytes
 
 
 def measure_overhead(tree: Tree) -> int:
@@ -52,7 +58,7 @@ def measure_overhead(tree: Tree) -> int:
     return (
         (ZNODE_BYTES * (len(nodes) - 1) + sum(map(len, nodes)) - len(b"/"))
         + (PARENT_BYTES * len(parents) + sum(map(len, parents)))
-        + (ACL_BYTES * len(acls) + sum(map(len, acls)) + ACL_ENTRY_BYTES * sum(map(len, acls.values())))
+        + sum(map(acl_overhead, acls, acls.values()))
     )
 
 

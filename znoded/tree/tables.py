@@ -25,6 +25,7 @@ from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts
+from znoded.tree.acl import encode_acl
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -119,7 +120,7 @@ def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
     return {
         NODES: dirty.nodes,
         CREATED: _encoded(dirty.created, tree.created, INT.pack),
-        ACLS: _encoded(dirty.acls, tree.acls, ACL_VECTOR.encode),
+        ACLS: _encoded(dirty.acls, tree.acls, encode_acl),
         KINDS: _encoded(dirty.kinds, tree.kinds, LONG.pack),
         SESSIONS: {
             LONG.pack(session_id): _encode_session(tree.sessions.get(session_id)) for session_id in dirty.sessions

@@ -80,6 +80,8 @@ Event: TypeAlias = tuple[int, bytes, Acls | None]
 #: Session id, attach, sequence, error code, reply record (empty if there was an error).
 Applied: TypeAlias = tuple[int, int, int, int, bytes]
 
+#: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
+MAX_ADDED_ACL_ENTRIES = 100_000
 _INTERNED_ACLS = 4096
 #: Larger ACLs are rare, and a table full of them would take gigabytes.
 _INTERNED_ACL_BYTES = 1024
@@ -275,8 +277,17 @@ class Tree:
     def requested_acl(self, acl: Acls | None, identities: bytes) -> Acls | None:
         """What is stored for the ACL of a request. Raises Refused or JuteError."""
         self.pulse()
+        undo = self.undo
         try:
-            return self.stored_acl(fix_acl(acl, self.identities(identities), self.options))
+            if undo is None:
+                return self.stored_acl(fix_acl(acl, self.identities(identities), self.options))
+            if undo.last_acl is None or undo.last_acl[0] is not acl:  # a TXN gives one to each parent that it creates
+                undo.last_acl = acl, self.stored_acl(fix_acl(acl, self.identities(identities), self.options))
+            stored = undo.last_acl[1]
+            undo.added_acl_entries += max(0, len(stored or ()) - len(acl or ()))
+            if undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:
+                raise Refused(ErrorCode.QUOTA_EXCEEDED)
+            return stored
         except Refused as refused:
             self.refusals["acl_entries"] += refused.err == ErrorCode.QUOTA_EXCEEDED
             raise

@@ -34,6 +34,9 @@ class Undo:
         self.keyspace_bytes, self.overhead_bytes = tree.keyspace_bytes, tree.overhead_bytes
         #: The quotas that it changed, as they were; None for one that was not there.
         self.quotas: dict[bytes, quota.HardLimits | None] = {}
+        #: The last ACL that it asked for and what is stored for that; and the entries that `auth` has added so far.
+        self.last_acl: tuple[Acls | None, Acls | None] | None = None
+        self.added_acl_entries = 0
         self._tenants = tree.tenants
         self._first_event = len(tree.events)
         self._before: dict[bytes, _Before] = {}
