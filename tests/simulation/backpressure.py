@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 ODDS = 0.25
 FAILING_ODDS = 0.5
-WRITE_EVERY_S = 0.15
+WRITE_EVERY_S = 0.3
 LIMIT_BYTES = 6_000
 #: What is accepted until a member has heard of the backpressure, and the session commands of all members.
 UNDER_WAY_BYTES = 2 * LIMIT_BYTES
@@ -60,12 +60,12 @@ class Backpressure:
 
     def _write_now_and_then(self) -> None:
         if not self._simulation.is_calm:
-            self._write()
+            self._write(LIMIT_BYTES // 4)
             self._simulation.world.at(self._chance.expovariate(1 / WRITE_EVERY_S), "writes", self._write_now_and_then)
 
-    def _write(self) -> None:
+    def _write(self, value_bytes: int) -> None:
         if client := next((each for each in self._simulation.clients if each._is_open), None):
-            client._ask(calls.set_data(b"/burst", client._value().ljust(FLOOD_VALUE_BYTES)))
+            client._ask(calls.set_data(b"/burst", client._value().ljust(value_bytes)))
 
     def look(self, machine: Machine) -> None:
         """Something has changed at this member."""
@@ -103,7 +103,7 @@ class Backpressure:
             each: max(LIMIT_BYTES, each.replica.backlog_bytes) + UNDER_WAY_BYTES for each in simulation._running()
         }
         for _ in range(round(lasts_s / FLOOD_EVERY_S)):
-            self._write()
+            self._write(FLOOD_VALUE_BYTES)
             simulation.let_pass(FLOOD_EVERY_S)
             for machine, bound_bytes in bounds.items():
                 if machine.is_in_cluster:

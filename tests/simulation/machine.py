@@ -33,8 +33,9 @@ from znoded.member.operator_changes import OperatorChanges
 from znoded.member.replication import cell_options
 from znoded.tree.tree import Applied
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.messages import NO_FLOOR, Snapshot
+from znoded.zab_raft.core.messages import NO_FLOOR, Entry, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
+from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
 from znoded.zab_raft.replica import replica as replica_module
 from znoded.zab_raft.replica.ready_loop import ReadyLoop
@@ -42,6 +43,7 @@ from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.replica.start import Recovered
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
+from znoded.zab_raft.storage.log_reader import LogReader
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -462,7 +464,8 @@ class Machine:
             found_term = log.term(before.last_index)
             require(last_term in (None, found_term), "D2", f"the end of the log has term {found_term}, not {last_term}")
         disk = Durable(log.stored.snapshot)
-        disk.entries = log.stored.slice(log.stored.snapshot.index + 1, log.last_index + 1)
+        disk.entries = self._unread_entries(log.stored)
+        disk.entries += log.stored.slice(max(snapshot.index + 1, log.first_index), log.last_index + 1)
         if node.raft.floor != NO_FLOOR and not log.last_index:  # its floor stands in for what it acknowledged
             disk = Durable(Snapshot(end[1], end[0], Configuration()))
         disk.hard_state = before.hard_state._replace(term=node.term, vote=node.raft.vote, commit=log.committed)
@@ -470,6 +473,13 @@ class Machine:
         voter.process += 1
         voter.node = node
         self.history.started(cast(Any, voter))
+
+    def _unread_entries(self, stored: StoredLog) -> list[Entry]:
+        if not stored.unread:
+            return []
+        self.simulation.reached["start with a long log"] += 1
+        reader = LogReader(self.replica.directory.log_path, stored.unread.first_index)
+        return reader.read(stored.unread.end_index, 1 << 62, stored.term_runs)
 
 
 class Rehearsal(Machine):

@@ -147,6 +147,10 @@ def test_b2_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, fa
         play(lambda run, catch_up, flood, *machines: stop_writes(run, catch_up, flood, *machines[failing]))
 
 
+def test_some_seed_starts_a_member_from_a_log_that_is_longer_than_its_memory():
+    assert any(run(seed).reached["start with a long log"] for seed in range(3, 200, 9))
+
+
 def test_some_seed_comes_to_each_situation():
     missing = {"write held back", "write held back amid other trouble", "entries refused amid other trouble"}
     for seed in itertools.islice(filter(has_backpressure, itertools.count()), 40):

@@ -51,6 +51,14 @@ class RaftLog:
         """Everything up to here is durable."""
         return self.unstable.offset - 1
 
+    @property
+    def wanted_from_disk(self) -> range:
+        """The entries that could be applied next, if the driver added the first ones to `stored.unread.entries`."""
+        unread = self.stored.unread
+        if not unread or unread.entries or self.unstable.snapshot:
+            return range(0)
+        return range(unread.first_index, min(self.committed + 1, self.unstable.offset, unread.end_index))
+
     def term(self, index: int) -> int | None:
         """The term of an entry; None if it is gone or not there yet."""
         unstable = self.unstable
@@ -155,8 +163,12 @@ class RaftLog:
         last = min(self.committed, self.stable_index)
         if self.unstable.snapshot is not None or last <= self.handed_out:
             return []
-        entries = self.slice(self.handed_out + 1, last + 1, most_bytes)
-        self.handed_out = entries[-1].index
+        if self.handed_out + 1 < (unread := self.stored.unread).end_index:
+            entries = unread.entries[self.handed_out + 1 - unread.first_index :]
+            del entries[max(1, _count_within(entries, most_bytes)) :]
+        else:
+            entries = self.slice(self.handed_out + 1, last + 1, most_bytes)
+        self.handed_out += len(entries)
         return entries
 
     def applied_to(self, index: int) -> None:
@@ -167,12 +179,13 @@ class RaftLog:
 
     def changes(self, first_index: int, end_index: int) -> list[Entry]:
         """The changes of the configuration among these entries."""
-        entries = self.slice(first_index, end_index, 1 << 62) if first_index < end_index else []
-        return changes_among(entries)
+        unread_end = min(self.stored.unread.end_index, self.unstable.offset, end_index)
+        changes = [change for change in self.stored.unread.changes if first_index <= change.index < unread_end]
+        return changes + changes_among(self.slice(max(first_index, unread_end), end_index, 1 << 62))
 
     def check_changes(self) -> None:
         """Raise unless at most one change of the configuration is not committed: each is proposed behind the last."""
-        changes = self.changes(max(self.committed + 1, self.first_index), self.last_index + 1)
+        changes = self.changes(max(self.committed + 1, self.oldest_index), self.last_index + 1)
         if len(changes) > 1:
             raise InvariantBroken(f"changes at {[entry.index for entry in changes]}, and none is committed")
 

@@ -8,7 +8,7 @@ The driver's part:
    Readies; any number of writes may be under way. The entries replace everything stored from the first of them on. A
    snapshot is the machine's state from when it is stored. Once all of this is durable, and not before: send
    what is left of `messages_after_sync`, which is `after_sync(ready)`, and call `stored(ready)`.
-4. Apply `committed` in order and call `applied(index)`.
+4. Apply `committed` in order and call `applied(index)`. Read back what the log has `wanted_from_disk`.
 5. Serve `reads` from the applied state as it is now; tell those of `failed_reads` to try again.
 
 A CoreFailure from any call is the end of this member: no further call is taken.

@@ -16,6 +16,7 @@ from znoded.zab_raft.core.messages import (
     entries_from_rows,
     size_bytes,
 )
+from znoded.zab_raft.core.unread import Unread
 
 
 class StoredLog:
@@ -23,7 +24,7 @@ class StoredLog:
 
     The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
     least as far as that, unless `evict` has dropped newer entries: those are on disk only, from `oldest_index` on,
-    and only their terms are kept here.
+    and only their terms are kept here. The same holds for those that are `unread` after a start.
 
     Applied entries are kept as columns: there are hundreds of thousands, needed only for a member that lags, and a
     garbage collection would pause to look at each `Entry`.
@@ -32,6 +33,9 @@ class StoredLog:
     _applied_index: int
     _applied_bytes: int
     _unapplied_bytes: int
+    _unapplied: list[Entry]
+    _term_runs: list[tuple[int, int]]
+    unread: Unread
     #: Of the applied entries that no checkpoint has. Whoever stores one takes off what it was when that one began.
     unsaved_bytes: int
 
@@ -39,6 +43,18 @@ class StoredLog:
         self.restore(snapshot)
         if entries:
             self.append(entries)
+
+    @classmethod
+    def partly_read(
+        cls, snapshot: Snapshot, unread: Unread, term_runs: Sequence[tuple[int, int]], entries: Sequence[Entry]
+    ) -> StoredLog:
+        """A log of the snapshot, the unread entries, which have these `term_runs`, and then `entries`."""
+        stored = cls(snapshot)
+        stored.unread = unread
+        stored._term_runs += [run for run in term_runs if run[1] > snapshot.term]
+        stored._base_index = stored._applied_index = unread.end_index - 1
+        stored.append(entries)
+        return stored
 
     @property
     def first_index(self) -> int:
@@ -61,7 +77,7 @@ class StoredLog:
     @property
     def backlog_bytes(self) -> int:
         """The size of the entries after the checkpoint."""
-        return self.unsaved_bytes + self._unapplied_bytes
+        return self.unsaved_bytes + self.unread.size_bytes + self._unapplied_bytes
 
     def term(self, index: int) -> int | None:
         """The term of an entry; None if it is gone or not there yet."""
@@ -90,6 +106,8 @@ class StoredLog:
     def append(self, entries: Sequence[Entry]) -> None:
         """Entries became durable; they replace everything from their first index on, none of which is applied."""
         first = entries[0].index
+        if self.unread.first_index <= first < self.unread.end_index:
+            self._cut_unread(first)
         if not self._applied_index < first <= self.last_index + 1:
             raise InvariantBroken(
                 f"entries from {first} are stored, the log is applied up to {self._applied_index} and goes to"
@@ -100,9 +118,17 @@ class StoredLog:
         del self._unapplied[replaced]
         self._unapplied += entries
 
+    def _cut_unread(self, index: int) -> None:
+        self.unread.cut(index)
+        self._term_runs = [run for run in self._term_runs if run[0] < index]
+        self._base_index = self._applied_index = index - 1
+        self._unapplied, self._unapplied_bytes = [], 0
+
     def applied_to(self, index: int) -> None:
         """The entries up to `index`, which is there, are applied."""
         if index <= self._applied_index:
+            if self.unread.first_index <= index < self.unread.end_index:
+                self.unsaved_bytes += self.unread.applied_to(index)
             return
         applied = slice(index - self._applied_index)
         _, terms, kinds, data = zip(*self._unapplied[applied], strict=True)
@@ -136,7 +162,8 @@ class StoredLog:
         self._kinds: list[EntryKind] = []
         self._data: list[bytes] = []
         self._applied_bytes = self._unapplied_bytes = self.unsaved_bytes = 0
-        self._unapplied: list[Entry] = []
+        self._unapplied = []
+        self.unread = Unread()
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
         """A newer snapshot of this log became durable; entries before `keep_from` need not be kept."""

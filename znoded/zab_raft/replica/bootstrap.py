@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 from itertools import count, groupby
@@ -60,8 +60,9 @@ class StoredState:
         self._cell = cell
         #: The greatest raft id that the old cell gave out, as far as is known here.
         self.highest_id = cell.configuration.highest_id
-        for first_index, commands in self._runs(recovery.entries):
-            machine.apply_batch(first_index, commands)
+        for entries in recovery.portions():
+            for first_index, commands in self._runs(entries):
+                machine.apply_batch(first_index, commands)
 
     def bootstrap(self, roster: Membership, cell: CellState, origin: Origin, index: int, term: int) -> None:
         """Store the state as the beginning of a cell, atomically. Raises StorageError.
@@ -73,7 +74,7 @@ class StoredState:
         changes = {**self.machine.take_changes(), **cell.changes()}
         self._store.write(changes, index, term)
 
-    def _runs(self, entries: list[Entry]) -> Iterator[tuple[int, list[bytes]]]:
+    def _runs(self, entries: Sequence[Entry]) -> Iterator[tuple[int, list[bytes]]]:
         """The commands behind the checkpoint, those of membership changes too, in runs with their first indexes."""
         commands = []
         for entry in entries:

@@ -60,7 +60,6 @@ class Checkpoints:
         self._is_arriving = is_arriving
         self._wake = wake
         self._saving_bytes = 0
-        node.raft.log.stored.unsaved_bytes = 0  # the checkpoint has what counts as applied at a start
         self.checkpointer = make_checkpointer(self._next_increment, self._checkpoint_stored)
 
     @inlineCallbacks

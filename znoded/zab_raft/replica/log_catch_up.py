@@ -44,12 +44,6 @@ class LogCatchUp:
         self._readers: dict[int, LogReader] = {}
         self._reading: set[int] = set()
 
-    def start(self) -> None:
-        self._pool.start()
-
-    def stop(self) -> None:
-        self._pool.stop()
-
     def tick(self) -> None:
         """Drop the readers that are of no more use; each holds a record."""
         following = self._node.progress

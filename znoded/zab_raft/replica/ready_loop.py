@@ -28,6 +28,7 @@ from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.removal_notice import RemovalNotice
+from znoded.zab_raft.replica.replay import Replay
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.timings import Timings
@@ -61,6 +62,7 @@ class ReadyLoop:
         checkpointer: Checkpointer,
         snapshots: SnapshotTransfer,
         catch_up: LogCatchUp,
+        replay: Replay,
         members: MembershipTracker,
         elections: Elections,
         upgrade: Upgrade,
@@ -82,6 +84,7 @@ class ReadyLoop:
         self._checkpointer = checkpointer
         self._snapshots = snapshots
         self._catch_up = catch_up
+        self._replay = replay
         self._members = members
         self._elections = elections
         self._upgrade = upgrade
@@ -110,6 +113,8 @@ class ReadyLoop:
                 proposals.removal = None
         self._reads.ask(node)
         self._take_readies(node)
+        if node.applied_index < node.committed_index:
+            self._replay.read_wanted()
         if (leadership := node.raft.leadership) and leadership.entries_wanted:
             self._catch_up.read_wanted(leadership)
         if proposals.waiting and proposals.may_go_on(node):

@@ -47,6 +47,7 @@ from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.repair import REJOINS, note_failure
+from znoded.zab_raft.replica.replay import Replay
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.start import Recovered
@@ -240,7 +241,8 @@ class Replica:
             wake,
             turn,
         )
-        self._catch_up = LogCatchUp(reactor, node, life, directory.log_path, self._make_pool(), events, wake)
+        self._reading_pool = self._make_pool()
+        self._catch_up = LogCatchUp(reactor, node, life, directory.log_path, self._reading_pool, events, wake)
         self._watchdog = CheckpointWatchdog(options.core.election_ticks, checkpointer, events, elections.hand_over)
         group_commit = GroupCommit(reactor, node, wake, options.batch_delays, timings.batch_delay)
         notices = CommitNotices(reactor, node, life, turn, options.batch_delays)
@@ -259,6 +261,7 @@ class Replica:
             checkpointer,
             snapshots,
             self._catch_up,
+            Replay(reactor, node, life, directory.log_path, self._reading_pool, wake),
             members,
             elections,
             self._upgrade,
@@ -457,7 +460,7 @@ class Replica:
         self._assemble(recovered)
         self._log_thread.start()
         self._checkpointer.start()
-        self._catch_up.start()
+        self._reading_pool.start()
         self._members.changed()
         self._schedule_tick()
         self.writable = not self._life.closed
@@ -503,7 +506,7 @@ class Replica:
             yield self._checkpointer.idle
             yield self._checkpointer.begin()
             self._checkpointer.stop()
-            self._catch_up.stop()
+            self._reading_pool.stop()
         self._reads.fail_all()
         self._startup.close()
 

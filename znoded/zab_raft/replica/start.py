@@ -22,13 +22,13 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.log_reader import trim_log
-from znoded.zab_raft.storage.recovery import Recovery
+from znoded.zab_raft.storage.recovery import MEMORY_BYTES, Recovery
 
 
 class Recovered(NamedTuple):
-    """What was on the disk. Everything of the log that counts is durable in a new segment of `log`.
+    """What was on the disk. Everything of the log that counts is durable in `log`.
 
-    `writes` are what was written again: the last index of each, and its size in bytes.
+    `writes` are its parts: the last index of each, and its size in bytes.
     """
 
     cell: CellState
@@ -77,7 +77,8 @@ def recover(
     """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
     look_for_renewal(directory)
     trim_log(directory.log_path, store.index, log_tail_bytes, directory.files)
-    recovery = read_log(directory, store)  # first: a member without its log rejoins, and needs an empty machine
+    # First: a member without its log rejoins, and needs an empty machine.
+    recovery = read_log(directory, store, options.applied_bytes)
     with store.reading() as read_table:
         if directory.meta.standalone:
             # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
@@ -90,23 +91,31 @@ def recover(
     standing = read_standing(directory.path, directory.meta.cell)
     if standing:
         recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force
-    recovery.cut_tail(log_tail_bytes)
-    state = recovery.hard_state
     log = Log(directory.log_path, segment_bytes, directory.files)
-    indexes = recovery.first_index, recovery.last_index
-    tail = list(recovery.tail())
-    payloads = [payload for _, payload in tail]
-    log.begin(recovery.sequence + 1, state, *indexes, payloads, recovery.segments, recovery.last_term)
+    writes = _open_log(log, recovery, log_tail_bytes)
     directory.set_initialised()
     stored = recovery.stored(cell.configuration)
     partner = standing.partner(floor) if standing else None
-    node = Node(directory.identity.raft_id, stored, state, random_below, options, floor, partner)
-    return Recovered(cell, node, log, [(last_index, len(payload)) for last_index, payload in tail])
+    node = Node(directory.identity.raft_id, stored, recovery.hard_state, random_below, options, floor, partner)
+    return Recovered(cell, node, log, writes)
 
 
-def read_log(directory: DataDirectory, store: Checkpoint) -> Recovery:
+def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
+    """Write a short log again, or go on with a long one. Returns `Recovered.writes`."""
+    if recovery.unread:
+        log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)
+        return [(segment.last_index, segment.size_bytes) for segment in recovery.segments]
+    recovery.cut_tail(log_tail_bytes)
+    indexes = recovery.first_index, recovery.last_index
+    tail = list(recovery.tail())
+    payloads = [payload for _, payload in tail]
+    log.begin(recovery.sequence + 1, recovery.hard_state, *indexes, payloads, recovery.segments, recovery.last_term)
+    return [(last_index, len(payload)) for last_index, payload in tail]
+
+
+def read_log(directory: DataDirectory, store: Checkpoint, memory_bytes: int = MEMORY_BYTES) -> Recovery:
     """What the log has beside the checkpoint. Raises LogDamaged, also if there is none and there was."""
-    recovery = Recovery(directory.log_path, store.index, store.term)
+    recovery = Recovery(directory.log_path, store.index, store.term, memory_bytes)
     if recovery.empty and directory.meta.initialised:
         raise LogDamaged(f"{directory.log_path} has no segment")
     recovery.read()

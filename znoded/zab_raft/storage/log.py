@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
@@ -30,6 +30,8 @@ from znoded.zab_raft.storage.sync_note import EARLIER_SALTS, NoteFile, SyncNote
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 #: How much of the next segment is filled with zeros in one step, between two batches.
 FILL_BYTES = 1 << 19
+#: A segment that repeats records is written in pieces of about this size.
+COPY_BYTES = 4 << 20
 #: On a full disk, a log that is begun makes do with less room than a segment's: with one of these parts of it.
 ROOM_PARTS = (2, 4, 8, 16)
 
@@ -171,6 +173,12 @@ class Log:
             self._remove_before(sequence)
         self._reached(hard_state, last_term, last_index)
 
+    def resume(self, segments: Sequence[Sealed], hard_state: HardState, last_index: int, last_term: int) -> None:
+        """In place of `begin`, for a log that is too long to write again: go on in its segments. Raises `DiskFull`."""
+        with self._needing_room():
+            self._go_on(segments)
+        self._reached(hard_state, last_term, last_index)
+
     def _reached(self, hard_state: HardState, last_term: int, last_index: int) -> None:
         header, log_end = self._header, LogEnd(last_term, last_index)
         self.durable = SyncNote(header.sequence, header.salt, self._offset, hard_state, log_end, self._salts[:-1])
@@ -192,10 +200,8 @@ class Log:
         rule, since writes are refused when the one that would follow finds no room.
         """
         *sealed, last = segments
-        reader = SegmentReader(last.path)
-        payloads = [record.payload for record in reader.records()]
-        end = reader.end
-        reader.close()
+        with closing(SegmentReader(last.path)) as reader:
+            end = max((record.end for record in reader.records()), default=HEADER_BYTES)
         descriptor = self._files.open(last.path)
         try:
             self._files.truncate(descriptor, end)  # what is cut, zeros or a torn record, is read as nothing
@@ -204,7 +210,8 @@ class Log:
             self._files.close(descriptor)
         self._make_small_spare(end)
         self._sealed = sealed
-        self._install(replace(reader.header, salt=self._new_salt()), payloads)
+        with closing(SegmentReader(last.path)) as reader:
+            self._install(replace(reader.header, salt=self._new_salt()), (each.payload for each in reader.records()))
 
     def _make_small_spare(self, copied_bytes: int) -> None:
         *parts, last_part = ROOM_PARTS
@@ -242,11 +249,12 @@ class Log:
     def _copy_segment(self) -> None:
         """Put a new file with the durable records of the current segment in its place."""
         with closing(SegmentReader(self._segment_path(self._header.sequence))) as reader:
-            records = [record for record in reader.records() if record.end <= self._offset]
-        if (end := records[-1].end if records else HEADER_BYTES) != self._offset:
-            raise LogDamaged(f"{reader.path} is damaged at offset {end}: the record there was durable")
-        self._make_spare(max(self._segment_bytes, self._offset))
-        self._install(replace(self._header, salt=self._new_salt()), [record.payload for record in records])
+            end = max((each.end for each in reader.records() if each.end <= self._offset), default=HEADER_BYTES)
+            if end != self._offset:
+                raise LogDamaged(f"{reader.path} is damaged at offset {end}: the record there was durable")
+            self._make_spare(max(self._segment_bytes, end))
+            payloads = (each.payload for each in reader.records() if each.end <= end)
+            self._install(replace(self._header, salt=self._new_salt()), payloads)
 
     def prepare(self) -> None:
         """Allocate the next segment. Raises `DiskFull` when there is no room for it."""
@@ -317,14 +325,17 @@ class Log:
         full = Sealed(self._segment_path(self._header.sequence), self.durable.log_end.index, self._size_bytes)
         self._install(header, (), full)
 
-    def _install(self, header: Header, payloads: Sequence[bytes], *sealed: Sealed) -> None:
+    def _install(self, header: Header, payloads: Iterable[bytes], *sealed: Sealed) -> None:
         """Make the spare file the segment that is filled next; it gets its name once all of this is durable."""
         assert self._spare is not None
-        content = [header.encode()]
+        offset, piece = 0, bytearray(header.encode())
         for payload in payloads:
-            content += record_prefix(header.salt, payload), payload
-        whole = b"".join(content)
-        self._files.write(self._spare, 0, [whole])
+            if len(piece) >= COPY_BYTES:
+                self._files.write(self._spare, offset, [bytes(piece)])
+                offset, piece = offset + len(piece), bytearray()
+            piece += record_prefix(header.salt, payload)
+            piece += payload
+        self._files.write(self._spare, offset, [bytes(piece)])
         self._files.sync(self._spare)
         self._files.rename(self._spare_path, self._segment_path(header.sequence))
         if self._descriptor >= 0:
@@ -332,7 +343,7 @@ class Log:
         self._sealed += sealed
         self._descriptor, self._size_bytes = self._spare, self._spare_bytes
         self._spare = None
-        self._header, self._offset = header, len(whole)
+        self._header, self._offset = header, offset + len(piece)
         self._salts = (*self._salts[-EARLIER_SALTS:], header.salt)
         self._needs_copy = True
         self._files.sync_directory(self._path)

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import os
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from contextlib import closing
+from operator import attrgetter
 
 from twisted.logger import Logger
 
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, size_bytes
+from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, changes_among, size_bytes
 from znoded.zab_raft.core.stored import StoredLog
+from znoded.zab_raft.core.unread import Unread
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.log import Sealed
+from znoded.zab_raft.storage.log_reader import LogReader
 from znoded.zab_raft.storage.segment import Record, SegmentReader, encode_entries, segment_name, sequence_of
 from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
 _log = Logger()
 
 TAIL_RECORD_BYTES = 1 << 20
+MEMORY_BYTES = 32 << 20
 
 
 class Recovery:
@@ -26,9 +32,14 @@ class Recovery:
     `entries` is all of it in order from `first_index`, without what was replaced. `last_index` and `last_term` belong
     to the last entry, or to the checkpoint when the log holds nothing newer. `hard_state` is the last one stored,
     `sequence` the highest segment's number, `segments` those that were read.
+
+    Of a log that is longer than `memory_bytes`, all is checked, and `entries` are only the newest. If older ones are
+    after the checkpoint they are `unread`, and the segments have to be kept.
     """
 
-    def __init__(self, log_path: str, checkpoint_index: int, checkpoint_term: int) -> None:
+    def __init__(
+        self, log_path: str, checkpoint_index: int, checkpoint_term: int, memory_bytes: int = MEMORY_BYTES
+    ) -> None:
         self._path = log_path
         self._checkpoint_index = checkpoint_index
         self._checkpoint_term = checkpoint_term
@@ -41,7 +52,11 @@ class Recovery:
         self.last_term = checkpoint_term
         self.entries: list[Entry] = []
         self.segments: list[Sealed] = []
+        self.unread = Unread(checkpoint_index + 1)
         self._note = read_note(log_path)
+        self._memory_bytes = memory_bytes
+        self._entries_bytes = 0
+        self._dropped_runs: list[tuple[int, int]] = []  # the first index and the term of each, before `entries`
 
     @property
     def empty(self) -> bool:
@@ -90,12 +105,22 @@ class Recovery:
         The first entry from before the checkpoint only tells the term in front of the others.
         """
         checkpoint = Snapshot(self._checkpoint_index, self._checkpoint_term, configuration)
+        if self.unread:
+            return StoredLog.partly_read(checkpoint, self.unread, self._dropped_runs, self.entries)
         if not self.entries or self.first_index > self._checkpoint_index:
             return StoredLog(checkpoint, self.entries)
         first, *others = self.entries
         stored = StoredLog(Snapshot(first.index, first.term, configuration), others)
         stored.compact(checkpoint, first.index + 1)
+        stored.unsaved_bytes = 0
         return stored
+
+    def portions(self) -> Iterator[Sequence[Entry]]:
+        """The unread entries, and then `entries`. Raises `LogDamaged` or `OSError`."""
+        reader = LogReader(self._path, self.unread.first_index)
+        while reader.next_index < self.unread.end_index:
+            yield reader.read(self.unread.end_index, TAIL_RECORD_BYTES, self._dropped_runs)
+        yield self.entries
 
     def cut_tail(self, limit_bytes: int) -> None:
         """Leave out what is far from the end and only there for members that lag: the log is written again without.
@@ -129,14 +154,15 @@ class Recovery:
             if chain and (chain[0].header.base_bytes or chain[0].header.sequence != sequence + 1):
                 break
             chain.insert(0, SegmentReader(os.path.join(self._path, segment_name(sequence))))
+            chain[0].close()  # one is open at a time
         if chain and chain[0].header.first_index > self._checkpoint_index + 1:
             raise LogDamaged(
                 f"{chain[0].path} begins with index {chain[0].header.first_index}, but the checkpoint ends with "
                 f"index {self._checkpoint_index}: the entries in between are lost"
             )
-        for reader in chain:
-            yield reader
-            reader.close()
+        for closed in chain:
+            with closing(SegmentReader(closed.path)) as reader:
+                yield reader
 
     def _read_segment(self, reader: SegmentReader) -> None:
         self.hard_state = reader.header.hard_state
@@ -145,7 +171,7 @@ class Recovery:
             self._check_place(reader, record, is_repetition)
             if record.commands:
                 self._replace_from(record.first_index)
-                self.entries += record.entries()
+                self._add(record.entries())
             if not is_repetition:  # otherwise the header is newer
                 self.hard_state = record.hard_state
         if reader.torn_offset is not None and reader.header.sequence != self.sequence:
@@ -153,6 +179,24 @@ class Recovery:
                 f"{reader.path} is damaged at offset {reader.torn_offset}: this is not a torn write, since "
                 "another segment follows"
             )
+
+    def _add(self, entries: list[Entry]) -> None:
+        self.entries += entries
+        self._entries_bytes += size_bytes(entries)
+        while self._entries_bytes > self._memory_bytes and len(self.entries) > 1:
+            self._drop(max(1, len(self.entries) // 4))
+
+    def _drop(self, count: int) -> None:
+        """Keep of the oldest entries only what the core has to know before it reads them again."""
+        dropped, runs = self.entries[:count], self._dropped_runs
+        del self.entries[:count]
+        while (place := bisect_right(dropped, runs[-1][1] if runs else -1, key=attrgetter("term"))) < count:
+            runs.append((dropped[place].index, dropped[place].term))
+        unread = dropped[max(0, self.unread.first_index - self.first_index) :]
+        self.unread.size_bytes += size_bytes(unread)
+        self.unread.changes += changes_among(unread)
+        self._entries_bytes -= size_bytes(dropped)
+        self.unread.end_index = self.first_index = self.first_index + count
 
     def _check_note(self, note: SyncNote, reader: SegmentReader) -> int:
         """Raise unless what was synced is there. Returns the noted commit index, or 0 for another segment's note."""
@@ -179,6 +223,9 @@ class Recovery:
         """
         if index < self.first_index:
             self.first_index = index
+            self.unread.cut(index)
+            self._dropped_runs = [run for run in self._dropped_runs if run[0] < index]
+        self._entries_bytes -= size_bytes(self.entries[index - self.first_index :])
         del self.entries[index - self.first_index :]
 
     def _check_place(self, reader: SegmentReader, record: Record, is_repetition: bool) -> None:
@@ -193,9 +240,8 @@ class Recovery:
     def _fit_checkpoint(self) -> None:
         """A checkpoint that came from the leader takes the place of a log that does not lead to it."""
         index, term = self._checkpoint_index, self._checkpoint_term
-        place = index - self.first_index
-        leads_to_it = place == -1 or (0 <= place < len(self.entries) and self.entries[place].term == term)
-        if not leads_to_it:
+        if not self._leads_to_checkpoint() or (self.unread and not self.segments):
+            self.unread = Unread()
             self.first_index = index + 1
             self.entries = []
             self.segments = []
@@ -204,6 +250,13 @@ class Recovery:
         self.hard_state = HardState(max(state.term, term), vote, max(state.commit, index))
         self.last_index = self._next_index - 1
         self.last_term = self.entries[-1].term if self.entries else term
+
+    def _leads_to_checkpoint(self) -> bool:
+        index, term, runs = self._checkpoint_index, self._checkpoint_term, self._dropped_runs
+        if index >= self.first_index:
+            return index < self._next_index and self.entries[index - self.first_index].term == term
+        terms = [run_term for first_index, run_term in runs if first_index <= index]
+        return terms[-1] == term if terms else index + 1 == (runs[0][0] if runs else self.first_index)
 
 
 def _in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:

@@ -44,6 +44,8 @@ HEADER_BYTES = _HEADER_START.size + _HEADER_REST.size
 PREFIX_BYTES = _PREFIX.size
 RECORD_BYTES = _RECORD.size
 ALIGNMENT_BYTES = 8
+#: So much of a segment stays mapped in while it is read: one that version 0.4 wrote at a start holds the whole log.
+_RESIDENT_BYTES = 16 << 20
 _SALT_BYTES = 8
 _SALT_OFFSET = _HEADER_START.size + 8
 #: The search for valid records may read a segment so often in vain, and make so many more tries. A try costs about as
@@ -179,6 +181,8 @@ class SegmentReader:
         offset = HEADER_BYTES
         while record := self._record_at(offset):
             yield record
+            if record.end // _RESIDENT_BYTES > offset // _RESIDENT_BYTES:
+                self._data.madvise(mmap.MADV_DONTNEED)
             offset = record.end
         if offset < self.header.base_bytes or self._has_record_behind(offset):
             raise LogDamaged(f"{self.path} is damaged at offset {offset}: an invalid record is followed by valid ones")
