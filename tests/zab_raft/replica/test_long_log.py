@@ -103,9 +103,80 @@ def test_a_long_log_that_does_not_lead_to_the_checkpoint_is_dropped(quick_path):
     assert (bool(recovery.unread), recovery.entries, recovery.last_index) == (False, [], 20)
 
 
-def test_a_cluster_starts_from_long_logs_with_a_membership_change_and_serves_a_member_that_lags(tmp_path, monkeypatch):
+@pytest.fixture
+def cell(tmp_path, monkeypatch):
     monkeypatch.setattr(cell_module, "CellOptions", partial(CellOptions, log_backlog_bytes=MEMORY_BYTES))
-    cell = Cell(tmp_path, log_tail_bytes=0).start()
+    return Cell(tmp_path, log_tail_bytes=0).start()
+
+
+def unread_of(member):
+    return member.replica._running.raft.log.stored.unread
+
+
+def leave_uncommitted(cell):
+    """All members are down, and the first alone has a long log that is not committed. Returns its commands."""
+    for number in 2, 3:
+        cell[number].kill()
+    commands = cell.propose(1, 50, 500)
+    cell.run_until(lambda: cell[1].replica._running.raft.log.stable_index > 50)
+    cell[1].kill()
+    return commands
+
+
+def test_a_leader_commits_entries_that_it_has_not_read(cell):
+    commands = leave_uncommitted(cell)
+    for number in 1, 2:
+        cell[number].start()
+    assert unread_of(cell[1])
+    cell.run_until(lambda: all(each.journal.effects[-50:] == commands for each in cell.running))
+
+
+@pytest.mark.parametrize("by_snapshot", [False, True])
+def test_unread_entries_are_replaced(cell, by_snapshot):
+    lost = leave_uncommitted(cell)
+    for number in 2, 3:
+        cell[number].start()
+    cell.run_until(lambda: cell[2].replica.leads)
+    for _ in range(4):
+        cell.write(2, 50, 500)
+    if by_snapshot:
+        cell.checkpoint(2)
+    assert unread_of(cell[1].start())
+    cell.check()
+    assert bool(cell[1].replica._running.raft.log.stored.snapshot.index) == by_snapshot
+    cell[1].kill()
+    cell[1].start()
+    cell.check()
+    assert not set(lost) & set(cell[1].journal.effects)
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_a_member_stops_at_an_unread_entry_that_was_damaged_after_its_start(cell, is_committed):
+    if is_committed:
+        cell.write(1, 50, 500)
+    leave_uncommitted(cell)
+    cell[1].start()
+    flip_byte(min(cell[1].directory.glob("log/*.log")), 5_000)
+    cell[2].start()
+    with pytest.raises(AssertionError, match=r"LogDamaged.*damaged at offset"):
+        cell.run_until(lambda: cell[1].replica.applied_index > 100)
+
+
+def test_a_member_crashes_with_a_checkpoint_in_the_unread_part(cell, monkeypatch):
+    for _ in range(4):
+        cell.write(1, 50, 500)
+    read_some = LogReader.read
+    monkeypatch.setattr(LogReader, "read", lambda reader, end, _most, runs: read_some(reader, end, 1_000, runs))
+    for index in 50, 150:
+        cell[3].kill()
+        cell[3].start()
+        cell.run_until(lambda index=index: cell[3].replica.applied_index > index)
+        cell.checkpoint(3)
+        assert unread_of(cell[3])
+    cell.check()
+
+
+def test_a_cluster_starts_from_long_logs_with_a_membership_change_and_serves_a_member_that_lags(cell):
     cell[3].kill()
     cell.write(1, 50, 500)
     cell[1].replica.propose_change(change_command(1, cell.next_sequence(1), "1", "2", "3L"))

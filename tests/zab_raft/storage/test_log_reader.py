@@ -81,7 +81,7 @@ def test_a_segment_that_was_reused_meanwhile_yields_nothing_wrong(log, quick_pat
     read(reader, 4)
     log.forget(150)
     write(log, 200, 300)
-    with pytest.raises(FileNotFoundError):
+    with pytest.raises(LogDamaged, match="no segment with index 4"):
         read(reader, 100)
     with pytest.raises(LogDamaged, match="no segment with index 4"):
         read(LogReader(str(quick_path), 4), 100)
@@ -94,3 +94,13 @@ def test_a_start_reads_little_more_than_the_tail(log, quick_path, checkpoint_ind
     recovery.read()
     assert recovery.entries == entries(recovery.first_index, 200)
     assert checkpoint_index - 100 < recovery.first_index <= max(1, checkpoint_index - 30)
+
+
+def test_it_goes_on_when_the_segment_of_its_last_read_was_removed(log, quick_path):
+    recovery = Recovery(str(quick_path), 0, 0)
+    recovery.read()
+    end_index = recovery.segments[0].last_index + 1
+    reader = LogReader(str(quick_path), 1)
+    read(reader, end_index)
+    log.forget(end_index - 1)
+    assert read(reader, 200) == entries(end_index, 200)

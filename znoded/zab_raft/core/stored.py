@@ -126,9 +126,9 @@ class StoredLog:
 
     def applied_to(self, index: int) -> None:
         """The entries up to `index`, which is there, are applied."""
+        if self.unread.first_index <= (last_unread := min(index, self.unread.end_index - 1)):
+            self.unsaved_bytes += self.unread.applied_to(last_unread)
         if index <= self._applied_index:
-            if self.unread.first_index <= index < self.unread.end_index:
-                self.unsaved_bytes += self.unread.applied_to(index)
             return
         applied = slice(index - self._applied_index)
         _, terms, kinds, data = zip(*self._unapplied[applied], strict=True)

@@ -67,17 +67,20 @@ class LogCatchUp:
             self._reading.add(raft_id)
             arguments = stored.first_index, self._node.raft.options.message_bytes, stored.term_runs
             reading = deferToThreadPool(self._reactor, self._pool, reader.read, *arguments)
-            reading.addBoth(self._was_read, raft_id, reader)
+            reading.addBoth(self._was_read, leadership, raft_id, reader)
 
-    def _was_read(self, result: list[Entry] | Failure, raft_id: int, reader: LogReader) -> None:
-        """Committed entries are the same in every term, so it does not matter which leadership asked."""
+    def _was_read(self, result: list[Entry] | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
+        """Entries that a start left on disk need not be committed: in another term they may have been replaced.
+
+        A member that cannot read an entry which it has yet to apply stops, and its next start repairs the log.
+        """
         self._reading.discard(raft_id)
-        leadership = self._node.raft.leadership
-        if self._life.failed or leadership is None:
+        if self._life.failed or leadership is not self._node.raft.leadership:
+            self._readers.pop(raft_id, None)
             return
         if not isinstance(result, Failure):
             self._life.guarded(leadership.entries_read, raft_id, result)
-        elif isinstance(result.value, LogDamaged | OSError):
+        elif isinstance(result.value, LogDamaged | OSError) and reader.next_index <= self._node.applied_index:
             self._readers.pop(raft_id, None)
             if reader.next_index >= self._node.raft.log.oldest_index:  # else a checkpoint has removed it meanwhile
                 self._events.log_unreadable(raft_id, str(result.value))

@@ -35,14 +35,13 @@ class Replay:
         log = self._node.raft.log
         if self._is_reading or self._life.failed or not (wanted := log.wanted_from_disk):
             return
-        self._is_reading, is_first = True, self._reader is None
+        self._is_reading = True
         reader = self._reader or LogReader(self._log_path, wanted.start)
         arguments = wanted.stop, self._node.raft.options.message_bytes, log.stored.term_runs
         reading = deferToThreadPool(self._reactor, self._pool, reader.read, *arguments)
-        reading.addBoth(self._was_read, reader, is_first)
+        reading.addBoth(self._was_read, reader)
 
-    def _was_read(self, result: list[Entry] | Failure, reader: LogReader, is_first: bool) -> None:
-        """After an error a new reader tries once more: a checkpoint may have removed the segment of the last read."""
+    def _was_read(self, result: list[Entry] | Failure, reader: LogReader) -> None:
         log = self._node.raft.log
         self._is_reading, self._reader = False, None
         if not log.wanted_from_disk:
@@ -51,6 +50,6 @@ class Replay:
             log.stored.unread.entries += result
             if reader.next_index < log.stored.unread.end_index:
                 self._reader = reader
-        elif is_first:
+        else:
             self._life.fail(result.value or RuntimeError("cannot read the log"))
         self._wake()

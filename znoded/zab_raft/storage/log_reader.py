@@ -1,4 +1,4 @@
-"""Reading committed entries back from the log while it is written, for a follower that needs more than memory has.
+"""Reading durable entries back from the log while it is written: those that are not in memory.
 
 Everything here blocks. Files are read and not mapped: a page fault would stop the reactor's thread too, and an I/O
 error, or a segment that is reused meanwhile, would end the process.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry
 from znoded.zab_raft.errors import LogDamaged
@@ -70,7 +71,12 @@ class LogReader:
 
     def _records(self) -> Iterator[Record]:
         """Never ends: what is asked for was durable, so it lies before the end of the log."""
-        sequence, offset = self._place or (self._first_segment(), HEADER_BYTES)
+        if self._place:
+            with suppress(LogDamaged, OSError):  # a checkpoint may have removed the segment of the last call
+                yield from self._records_from(*self._place)
+        yield from self._records_from(self._first_segment(), HEADER_BYTES)
+
+    def _records_from(self, sequence: int, offset: int) -> Iterator[Record]:
         while True:
             for count, record in enumerate(_records_of(_path_of(self._path, sequence), offset), 1):
                 offset += record.end - record.offset
