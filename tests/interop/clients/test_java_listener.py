@@ -8,9 +8,12 @@ from pathlib import Path
 from kazoo.client import KazooClient
 
 from tests.cell_processes import CellProcesses
+from tests.cli.running import Znoded
 from tests.interop.java_programs import class_path, compile_java
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import wait_until
+from znoded.cli.backup_source import BackupSource
+from znoded.cli.backup_verify import read_backup
 
 TIMEOUT_MS = 9000
 
@@ -31,6 +34,13 @@ class SwallowingProxy(Proxy):
 
     def point_at(self, member):
         self._server_port = int(member.address.rpartition(":")[2])
+
+
+def received_zxid(member, backup):
+    """The newest receipt in the replicated state. That the zxid has grown shows none: other commands take one too."""
+    backup.unlink(missing_ok=True)
+    Znoded(member.address, member.admin_port).ok("backup", backup, "--data-dir", member.data_dir)
+    return max(read_backup(BackupSource(str(backup), None, None), "verify").tree.receipts.values(), default=0)
 
 
 def test_received_events_are_not_repeated_and_swallowed_ones_are_not_lost(parts, tmp_path):
@@ -54,7 +64,7 @@ def test_received_events_are_not_repeated_and_swallowed_ones_are_not_lost(parts,
 
         writer.create("/received")
         written_zxid = writer.last_zxid
-        wait_until(lambda: writer.exists("/") and writer.last_zxid > written_zxid)  # the receipt
+        wait_until(lambda: received_zxid(cell[2], tmp_path / "backup") >= written_zxid, min_pause_s=1)
         proxy.point_at(cell[1])
         proxy.swallows = True
         writer.create("/swallowed")
