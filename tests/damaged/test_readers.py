@@ -72,7 +72,7 @@ def test_an_age_header_without_an_end(readers, folder):
     endless = b"age-encryption.org/v1\n" + b"-> a\n\n" * 100_000
     assert "age header does not end" in refusal(readers["backup_age"], endless)
     own = pyrage.x25519.Identity.from_str((folder / "key").read_text()).to_public()
-    readers["backup_age"].read(pyrage.encrypt(readers["backup"].valid[0], [own] * 150))
+    readers["backup_age"].read(pyrage.encrypt(readers["backup"].valid[0], [own] * 200))
 
 
 @pytest.mark.parametrize("key", [b"term", b"configuration"])

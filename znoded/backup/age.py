@@ -17,8 +17,8 @@ from znoded.input_files import read_text
 
 Read = Callable[[int], bytes]
 
-#: Enough for 160 recipients. pyrage parses a header again after each byte, so its time grows with the square.
-MAX_HEADER_BYTES = 16 << 10
+#: For 10,000 recipients. The time that pyrage takes grows with the square, so it only gets a header that has an end.
+MAX_HEADER_BYTES = 1 << 20
 _HEADER_END = re.compile(rb"\n--- .{43}\n")
 
 
@@ -93,10 +93,7 @@ def decrypting(read: Read, key_file: str) -> Iterator[Read]:
     """The block reads the plain text. Raises BackupError for a wrong key or changed bytes."""
     identities, head = _identities(key_file), io.BytesIO(read(MAX_HEADER_BYTES))
     if not _HEADER_END.search(head.getvalue()):
-        raise BackupError(
-            f"it is truncated or damaged: its age header does not end within {MAX_HEADER_BYTES} bytes; if it has that "
-            "many recipients, open it with `age --decrypt` first"
-        )
+        raise BackupError(f"it is truncated or damaged: its age header does not end within {MAX_HEADER_BYTES} bytes")
     with io.BufferedReader(_Output(pyrage.decrypt_io, lambda n: head.read(n) or read(n), identities)) as plain:
 
         def read_plain(count: int) -> bytes:
