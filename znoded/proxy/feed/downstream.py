@@ -121,7 +121,7 @@ class Downstream:
         if self._out:
             frame = b"".join((*self._out, frame))
             self._out.clear()
-        if not self._connection.send(frame) and not self._connection.closing:
+        if not self._connection.send(frame) and not self._connection.is_gone:
             self._feed.dropped_count += 1
             log.warn("proxy {name} is too slow and was disconnected (proxy.backlog_bytes)", name=self.name)
             self._connection.close()

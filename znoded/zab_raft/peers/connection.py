@@ -125,6 +125,11 @@ class PeerConnection(TwistedProtocol):
         """Send a whole frame; false if there is no room, or it is closed."""
         return not self.closing and self._outlet.send(frame)
 
+    @property
+    def is_gone(self) -> bool:
+        """It is closed, or a write has failed and `ended` is about to be called."""
+        return self.closing or self._outlet.is_gone
+
     def push(self) -> None:
         """Send what is buffered now, without waiting for the reactor."""
         if not self.closing:

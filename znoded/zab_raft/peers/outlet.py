@@ -24,6 +24,10 @@ class Outlet:
         self._closed = False
         self._sender = sender_for(transport, self._flush)
 
+    @property
+    def is_gone(self) -> bool:
+        return self._closed or self._sender.is_broken
+
     def send(self, data: bytes) -> bool:
         """Write `data`; false, and nothing done, if there is no room for it, or the connection is gone."""
         sender = self._sender
