@@ -17,6 +17,11 @@ from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.storage.log_reader import LogReader
 
+#: A read takes at least one reactor turn, in which a busy leader appends several messages' worth of new writes.
+APPENDS_PER_READ = 6
+
+Appends = list[list[Entry]]
+
 
 class LogCatchUp:
     """One read at a time for each follower. `wake()` asks for a turn of the `ReadyLoop` soon.
@@ -65,11 +70,14 @@ class LogCatchUp:
             if reader is None or reader.next_index != progress.next_index:
                 reader = self._readers[raft_id] = LogReader(self._log_path, progress.next_index)
             self._reading.add(raft_id)
-            arguments = stored.first_index, self._node.raft.options.message_bytes, stored.term_runs
-            reading = deferToThreadPool(self._reactor, self._pool, reader.read, *arguments)
+            options = self._node.raft.options
+            room = (options.window_bytes - progress.window.bytes) // options.message_bytes
+            count = max(1, min(APPENDS_PER_READ, room))
+            arguments = reader, count, stored.first_index, options.message_bytes, stored.term_runs
+            reading = deferToThreadPool(self._reactor, self._pool, _read_appends, *arguments)
             reading.addBoth(self._was_read, leadership, raft_id, reader)
 
-    def _was_read(self, result: list[Entry] | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
+    def _was_read(self, result: Appends | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
         """Entries that a start left on disk need not be committed: in another term they may have been replaced.
 
         A member that cannot read an entry which it has yet to apply stops, and its next start repairs the log.
@@ -79,7 +87,8 @@ class LogCatchUp:
             self._readers.pop(raft_id, None)
             return
         if not isinstance(result, Failure):
-            self._life.guarded(leadership.entries_read, raft_id, result)
+            for entries in result:
+                self._life.guarded(leadership.entries_read, raft_id, entries)
         elif isinstance(result.value, LogDamaged | OSError) and reader.next_index <= self._node.applied_index:
             self._readers.pop(raft_id, None)
             if reader.next_index >= self._node.raft.log.oldest_index:  # else a checkpoint has removed it meanwhile
@@ -88,3 +97,12 @@ class LogCatchUp:
         else:
             self._life.fail(result.value or RuntimeError("cannot read the log"))
         self._wake()
+
+
+def _read_appends(
+    reader: LogReader, count: int, end_index: int, message_bytes: int, term_runs: list[tuple[int, int]]
+) -> Appends:
+    appends: Appends = []
+    while len(appends) < count and reader.next_index < end_index:
+        appends.append(reader.read(end_index, message_bytes, term_runs))
+    return appends
