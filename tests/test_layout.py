@@ -24,7 +24,7 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 #: A package imports only those of earlier layers.
 LAYERS = [
     {"input_files", "units", "volume"},
-    {"jute", "net", "config", "feature_level", "metrics", "path_index"},
+    {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft"},
     {"access"},
     {"status"},

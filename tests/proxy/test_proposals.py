@@ -50,3 +50,21 @@ def test_the_window_follows_the_link_within_its_limits():
         commands = taken(proposals)
         assert len(commands) == window_bytes // size_bytes
         proposals.applied(commands)
+
+
+def test_a_session_that_writes_little_passes_a_flood_which_keeps_its_order():
+    proposals = Proposals()
+    flood = [write(sequence, 1 << 16) for sequence in range(1, 100)]
+    small = encode_command(1, 8, 2, 1, 5, b"", b"")
+    for command in *flood, small, write(100):
+        proposals.add(Kind.PROPOSE, [command])
+    given = taken(proposals)
+    assert small in given
+    proposals.give_again()
+    assert taken(proposals) == given
+    commands = given[:]
+    while commands:
+        proposals.applied(commands)
+        given += (commands := taken(proposals))
+    assert [each for each in given if each != small] == [*flood, write(100)]
+    assert (len(proposals), proposals.size_bytes) == (0, 0)

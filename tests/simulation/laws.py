@@ -19,6 +19,7 @@ from twisted.logger import Logger, LogLevel
 from tests.simulation.busy import busy_laws
 from tests.simulation.reference import ObservedTree
 from tests.simulation.snapshot_streams import STREAM_LAWS
+from tests.simulation.windows import window_laws
 from tests.zab_raft.core.history import require
 from znoded.daemon import front_end
 from znoded.proxy import proposals
@@ -67,6 +68,7 @@ def simulated(simulation: Simulation) -> Iterator[None]:
         (proposals, "WINDOW_BYTES", simulation.proxies.window_bytes),
         *STREAM_LAWS,
         *busy_laws(simulation),
+        *window_laws(simulation),
     ]
     gc.collect()
     gc.disable()

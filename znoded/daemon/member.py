@@ -32,7 +32,7 @@ from znoded.daemon.native_api import reads_of
 from znoded.daemon.service import Process
 from znoded.member.digest_reports import DigestReports
 from znoded.member.file_membership import FileMembership
-from znoded.member.flows import flow_of
+from znoded.member.flows import flow_of, weight_of
 from znoded.member.health import MemberHealth
 from znoded.member.heard_sessions import HeardSessions
 from znoded.member.leader_routes import Leader
@@ -141,6 +141,7 @@ def assemble_member(
         restart and partial(start_again, restart),
         partial(membership_command, state.tree) if config.cell.auto_replace else None,
         flow_of,
+        weight_of,
     )
     heard = HeardSessions(state.sessions, now_ms, lambda: replica.last_index)
     replica.bus.on(FrameKind.TELL, heard.reported)

@@ -1,12 +1,23 @@
-"""Which commands wait under backpressure, and which must stay in order."""
+"""Which commands wait before they are proposed, and which must stay in order."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from znoded.jute.ops import Op
-from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_PREFIX, SET_ROSTER, TIME_BYTES
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, FLOW_KEY, HEAD, SET_ROSTER, TXN
+from znoded.tree.migration.commands import LEGACY_TXN
 from znoded.zab_raft.replica.machine import Flow
 
+SMALL_BYTES = 4096
+#: For each byte of a multi or a transaction: a megabyte may be 30,000 operations.
+MULTI_WEIGHT = 4
+
+_OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
 _SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
+#: The last byte of a command's op, which tells these from all others, and is the quickest to get at.
+_OP_OFFSET = HEAD.size - 5
+_MANY_OPERATIONS = frozenset({Op.MULTI & 0xFF, TXN & 0xFF})
 
 
 def flow_of(command: bytes) -> Flow | None:
@@ -14,6 +25,19 @@ def flow_of(command: bytes) -> Flow | None:
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == SET_ROSTER:
         return Flow(b"roster", is_write=False)
+    if op == LEGACY_TXN:
+        return _OWN_FLOW  # ZooKeeper has ordered these, whichever sessions they answer
     if op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE:
         return None
-    return Flow(command[TIME_BYTES : HEAD_PREFIX.size], is_write=op not in _SESSION_OPS)
+    return Flow(command[FLOW_KEY], is_write=op not in _SESSION_OPS)
+
+
+def weight_of(commands: Sequence[bytes]) -> int:
+    """Small single writes weigh nothing: the limit on the number of outstanding writes bounds their time."""
+    weight = 0
+    for command in commands:
+        if command[_OP_OFFSET] in _MANY_OPERATIONS:
+            weight += MULTI_WEIGHT * len(command)
+        elif len(command) > SMALL_BYTES:
+            weight += len(command)
+    return weight

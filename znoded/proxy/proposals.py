@@ -11,10 +11,11 @@ from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
+from znoded.fair_queue import FairQueue
 from znoded.jute.primitives import LONG
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
-from znoded.tree.commands import TIME_BYTES
+from znoded.tree.commands import FLOW_KEY, TIME_BYTES
 
 #: An upstream has at most about so much that is not applied yet. On a slow link the window shrinks, so that reads and
 #: reports do not wait long behind proposals.
@@ -45,6 +46,8 @@ class Proposals:
     def __init__(self) -> None:
         self._attaches: deque[tuple[Kind, bytes]] = deque()
         self._waiting: deque[tuple[Kind, bytes]] = deque()
+        #: Behind `_waiting`: what came while the window was full.
+        self._overflow: FairQueue[tuple[Kind, bytes]] = FairQueue()
         self._given: dict[bytes, tuple[Kind, bytes]] = {}
         self._given_bytes = 0
         self._window_bytes = min(2 * MIN_WINDOW_BYTES, WINDOW_BYTES)
@@ -56,16 +59,20 @@ class Proposals:
         self._request_count = 0
 
     def __len__(self) -> int:
-        return len(self._attaches) + len(self._waiting) + len(self._given) + len(self._openings)
+        return len(self._attaches) + len(self._waiting) + len(self._overflow) + len(self._given) + len(self._openings)
 
     @property
     def has_more(self) -> bool:
         """Whether `take` would give something."""
-        return bool(self._attaches or self._unasked or (self._waiting and self._given_bytes < self._window_bytes))
+        return bool(self._attaches or self._unasked) or self._may_give_write
+
+    @property
+    def _may_give_write(self) -> bool:
+        return self._given_bytes < self._window_bytes and bool(self._waiting or self._overflow)
 
     def widen_window(self) -> None:
         """Reads are confirmed promptly: let more be under way, if more waits."""
-        if self._waiting:
+        if self._waiting or self._overflow:
             self._window_bytes = min(self._window_bytes * 3 // 2, WINDOW_BYTES)
 
     def narrow_window(self) -> None:
@@ -74,8 +81,12 @@ class Proposals:
 
     def add(self, kind: Kind, commands: list[bytes]) -> None:
         """An attach goes ahead of writes that wait: its session may be about to expire."""
-        (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, command) for command in commands])
         self.size_bytes += sum(map(len, commands))
+        if kind is Kind.ATTACH or (self.size_bytes <= self._window_bytes and not self._overflow):
+            (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, each) for each in commands])
+        else:
+            for command in commands:
+                self._overflow.add(command[FLOW_KEY], (kind, command), len(command))
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
         """See `OpenSession`."""
@@ -86,8 +97,9 @@ class Proposals:
     def take(self) -> Iterator[bytes]:
         """The frames for what the upstream was not given yet, as far as the window allows."""
         taken = []
-        while self._attaches or (self._waiting and self._given_bytes < self._window_bytes):
-            proposal = (self._attaches or self._waiting).popleft()
+        while self._attaches or self._may_give_write:
+            in_order = self._attaches or self._waiting
+            proposal = in_order.popleft() if in_order else self._overflow.pop()
             key = _key(proposal[1])
             if key in self._given:  # a lower proxy repeats it: it keeps its place, ahead of its session's later writes
                 self._uncount(self._given[key][1])
@@ -134,7 +146,9 @@ class Proposals:
 
     def drop_those_of_sessions(self) -> None:
         """The state was replaced, and the connections that waited are closed. What no session proposed stays open."""
-        kept = [each for each in (*self._given.values(), *self._waiting) if each[1][_SESSION_KEY] == _NO_SESSION]
+        proposals = *self._given.values(), *self._waiting, *self._overflow
+        kept = [each for each in proposals if each[1][_SESSION_KEY] == _NO_SESSION]
+        self._overflow = FairQueue()
         for each in self._attaches, self._waiting, self._given, self._openings, self._unasked, self._assigned:
             each.clear()
         self._waiting += kept

@@ -38,6 +38,8 @@ SESSION_SLICE = slice(8, 16)
 #: `HEAD` in two steps: time, session id and attach are packed once for the commands that come together.
 HEAD_PREFIX = struct.Struct(">qqq")
 HEAD_FROM_PREFIX = struct.Struct(f">{HEAD_PREFIX.size}sqii")
+#: Session id and attach. Clients' commands that agree in these must stay in order.
+FLOW_KEY = slice(TIME_BYTES, HEAD_PREFIX.size)
 
 #: The op that begins a leader's term; no number of ZooKeeper's.
 NEW_TERM = -20

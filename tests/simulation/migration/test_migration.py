@@ -10,6 +10,7 @@ import pytest
 from tests.simulation.migration.in_place import is_in_place
 from tests.simulation.migration.runs import run
 from tests.zab_raft.core.history import Violation
+from znoded.member import flows
 from znoded.migrate import comparison, link, resync
 from znoded.migrate.differences import Kind, differences
 from znoded.migrate.follower import Follower
@@ -79,6 +80,7 @@ FAULTS = {
     "a silent link is kept": (link.Link, "tick", lambda *_: None),
     "sessions are not reported": (Follower, "take_heard", lambda self: ()),
     "held writes are dropped": (apply._Entry, "_release", lambda self: iter(())),
+    "txns of different sessions pass each other": (flows, "LEGACY_TXN", None),
     "another pzxid is a lost write": (comparison, "differences", _harmless_is_lost),
     "a snapshot lowers the counts": (resync, "_keep_ours", lambda *_: None),
 }
@@ -88,10 +90,11 @@ FAULTS_IN_PLACE = {
 }
 #: What a run needs to meet a fault. The test makes that certain, so that it need not try many seeds.
 NEEDED = {
-    "a snapshot is taken unseen": ("simulation.CALM_ODDS", "steps.LOSS_ODDS"),
-    "sessions are not reported": ("simulation.CALM_ODDS",),
-    "another pzxid is a lost write": ("simulation.ODD_SERVERS_ODDS",),
-    "a snapshot lowers the counts": ("simulation.ODD_SERVERS_ODDS",),
+    "txns of different sessions pass each other": ("windows.ODDS",),
+    "a snapshot is taken unseen": ("migration.simulation.CALM_ODDS", "migration.steps.LOSS_ODDS"),
+    "sessions are not reported": ("migration.simulation.CALM_ODDS",),
+    "another pzxid is a lost write": ("migration.simulation.ODD_SERVERS_ODDS",),
+    "a snapshot lowers the counts": ("migration.simulation.ODD_SERVERS_ODDS",),
 }
 
 
@@ -100,6 +103,6 @@ NEEDED = {
 def test_a_planted_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*(FAULTS | FAULTS_IN_PLACE)[fault])
     for odds in NEEDED.get(fault, ()):
-        monkeypatch.setattr(f"tests.simulation.migration.{odds}", 1.0)
+        monkeypatch.setattr(f"tests.simulation.{odds}", 1.0)
     with pytest.raises(Violation):
         run_seeds(200, fault in FAULTS_IN_PLACE)

@@ -8,7 +8,7 @@ from znoded.zab_raft.replica import throttle as throttle_module
 from znoded.zab_raft.replica.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.machine import Flow
 from znoded.zab_raft.replica.own_proposals import OwnProposals
-from znoded.zab_raft.replica.throttle import Throttle
+from znoded.zab_raft.replica.throttle import WINDOW_WEIGHT, Throttle
 
 LIMIT_BYTES = 80_000
 
@@ -18,9 +18,13 @@ def flow_of(command):
     return None if command[1:2] == b"E" else Flow(command[:1], command[1:2] == b"W")
 
 
+def weight_of(commands):
+    return sum(len(command) for command in commands if command[2:3] == b"M")
+
+
 def limited(allowed_bytes=0):
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, LIMIT_BYTES)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
     throttle.tick(allowed_bytes, is_limited=True)
     return throttle, own
 
@@ -79,3 +83,32 @@ def test_what_waited_leaves_no_faster_than_the_log_takes_it():
     throttle.tick(LIMIT_BYTES, is_limited=False)
     assert own.size_bytes <= LIMIT_BYTES // 8 + 1002
     assert throttle.count
+
+
+def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
+    own = OwnProposals(bytes)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
+    flood = [b"aWM%03d" % number + bytes(100_000) for number in range(100)]
+    throttle.add([*flood, b"aW"])
+    throttle.tick(LIMIT_BYTES / 10, is_limited=False)
+    throttle.add([b"bW" + bytes(500_000), b"cWM"])
+    batches = []
+    while batch := own.take():
+        assert weight_of(batch) < WINDOW_WEIGHT + 100_006
+        batches.append(batch)
+        own.applied(batch)
+        throttle.release()
+    assert batches[0][-1].startswith(b"bW")
+    assert b"cWM" in batches[1]
+    assert [each for batch in batches for each in batch if each.startswith(b"a")] == [*flood, b"aW"]
+
+
+def test_multis_that_are_applied_in_time_never_wait():
+    own = OwnProposals(bytes)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
+    for _ in range(100):
+        batch = [b"aWM" + bytes(100_000), b"bWM" + bytes(100_000)]
+        throttle.add(batch)
+        assert own.take() == batch
+        own.applied(batch)
+        throttle.release()

@@ -191,3 +191,5 @@ class Application(NamedTuple):
     membership_command: MembershipCommand | None = None
     #: The flow of a command; None for one that never waits.
     flow_of: Callable[[bytes], Flow | None] = lambda _command: Flow(b"", is_write=True)
+    #: How long these take to replicate and apply, as bytes of one large value; 0 for those that never wait for that.
+    weight_of: Callable[[Sequence[bytes]], int] = lambda _commands: 0

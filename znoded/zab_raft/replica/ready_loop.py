@@ -31,6 +31,7 @@ from znoded.zab_raft.replica.removal_notice import RemovalNotice
 from znoded.zab_raft.replica.replay import Replay
 from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
+from znoded.zab_raft.replica.throttle import Throttle
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.replica.upgrade import Upgrade
 from znoded.zab_raft.replica.write_queue import WriteQueue
@@ -54,6 +55,7 @@ class ReadyLoop:
         machine: StateMachine,
         peers: Peers,
         proposals: Proposals,
+        throttle: Throttle,
         group_commit: GroupCommit,
         notices: CommitNotices,
         reads: ReadBarrier,
@@ -76,6 +78,7 @@ class ReadyLoop:
         self._machine = machine
         self._peers = peers
         self._proposals = proposals
+        self._throttle = throttle
         self._group_commit = group_commit
         self._notices = notices
         self._reads = reads
@@ -218,6 +221,8 @@ class ReadyLoop:
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
             self._proposals.own.applied(commands)
+            if self._throttle.count and self._throttle.release():
+                self._wake()
 
     def _apply_change(self, node: Node, entry: Entry) -> None:
         change = ConfChange.decode(entry.data)

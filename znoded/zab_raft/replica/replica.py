@@ -142,7 +142,8 @@ class Replica:
 
     @cached_property
     def _throttle(self) -> Throttle:
-        return Throttle(self._proposals.own, self._application.flow_of, self.backlog_limit_bytes)
+        application = self._application
+        return Throttle(self._proposals.own, application.flow_of, application.weight_of, self.backlog_limit_bytes)
 
     @cached_property
     def digests(self) -> Digests:
@@ -253,6 +254,7 @@ class Replica:
             machine,
             peers,
             proposals,
+            self._throttle,
             group_commit,
             notices,
             self._reads,
@@ -683,7 +685,7 @@ class Replica:
             return self.propose([command])
         if not self.writable:
             return False
-        self._throttle.add([ChangeRequest(command)])
+        self._throttle.add_change(ChangeRequest(command))
         self._wake()
         return True
 
