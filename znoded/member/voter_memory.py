@@ -54,7 +54,7 @@ class VoterMemory:
         if self._term != replica.term:
             self._term, self._reports, self._proposed = replica.term, {}, None
         if replica.standalone:
-            numbers, voters = {raft_id: replica.leader}, {raft_id}
+            numbers, voters = {raft_id: replica.directory.meta.member}, {raft_id}
         else:
             numbers = {each: member.number for each, member in replica.roster.members.items()}
             voters = set(replica.roster.voters)
