@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.task import Clock
+
 from znoded.net import scheduler
 
 if TYPE_CHECKING:
@@ -24,7 +26,8 @@ def busy_laws(simulation: Simulation) -> list[tuple[Any, str, Any]]:
     def call_soon_of(reactor: Any) -> Any:
         def call_soon(call: Any) -> None:
             simulation.reached["request queued"] += 1
-            reactor.callLater(TURN_S, call)
+            # The second cluster of a move is outside the simulated time: it answers within one event.
+            reactor.callLater(0 if isinstance(reactor, Clock) else TURN_S, call)
 
         return call_soon
 
