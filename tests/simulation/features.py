@@ -10,6 +10,7 @@ from tests.simulation.blocked_streams import BlockedStreams
 from tests.simulation.catch_up import CatchUp
 from tests.simulation.connected import ConnectedWitness, IdleHolder
 from tests.simulation.lost_data import LostData
+from tests.simulation.memory import Memory
 from tests.simulation.moves import Moves
 from tests.simulation.outages import Outages
 from tests.simulation.rules import Rules
@@ -37,11 +38,12 @@ class Features:
         self.backpressure = Backpressure(simulation)
         self.api = ApiHolders(simulation)
         self.settings = Settings(simulation, simulation.settings_may_differ)
+        self.memory = Memory(simulation)
         self.rules = Rules(simulation)
         self.tenant = Tenant(simulation, self.rules, simulation.may_have_tenant)
         self.moves = Moves(simulation, self.rules, self.tenant.exists)
         simulation.reference.observers += (
-            each.applied for each in (self.rules, self.moves, self.settings, self.connected)
+            each.applied for each in (self.rules, self.moves, self.settings, self.memory, self.connected)
         )
 
     def configured(self, number: int, config: Config) -> Config:
@@ -52,7 +54,7 @@ class Features:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
         faults = self.blocked_streams, self.catch_up, self.lost_data, self.backpressure
-        for part in (*self.idle_holders, self.api, self.settings, self.moves, *faults):
+        for part in (*self.idle_holders, self.api, self.settings, self.memory, self.moves, *faults):
             part.start()
 
     def history_lost(self) -> None:
@@ -60,6 +62,7 @@ class Features:
         self.connected.forget()
         self.api.restart()
         self.rules.forget()
+        self.memory.forget()
         self.moves.give_up()
 
     def end_trouble(self) -> None:
@@ -69,6 +72,7 @@ class Features:
     def finish(self) -> None:
         """In a calm cluster, end what is under way."""
         self.lost_data.check()
+        self.memory.finish()
         self.moves.finish()
         self.blocked_streams.finish()
         Outages(self._simulation).finish()

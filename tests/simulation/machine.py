@@ -31,6 +31,7 @@ from znoded.member import replication
 from znoded.member.file_membership import FileMembership
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.replication import cell_options
+from znoded.member.voter_memory import VoterMemory
 from znoded.tree.tree import Applied
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, Entry, Snapshot
@@ -98,6 +99,7 @@ class Machine:
         self.peers: WorldPeers
         self.changes: OperatorChanges
         self._files: FileMembership
+        self._memory: VoterMemory
         #: Of the process that runs, once that is in a cluster.
         self.voter: Voter | None = None
         #: What its directory belongs to; None if it is empty or a seed. `last_voter` is what it was last.
@@ -221,7 +223,11 @@ class Machine:
             self.member.state, self.member.availability, self.replica, self.member.connections, reactor
         )
         self._files = FileMembership(self.member.state, self.replica, self.changes, reactor, None)
+        memory = self.simulation.features.memory
+        self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.room_of, self.number))
         started: Deferred[Any] = self.member.start()
+        if memory.is_limited and self.level >= Level.HEALING:
+            started.addCallback(lambda _none: self._memory.start())
         if config.cell.members and self.level > Level.BASE:
             started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
@@ -334,6 +340,7 @@ class Machine:
 
         def stop() -> None:
             self._files.stop()
+            self._memory.stop()
             stopping: Deferred[Any] = self.member.stop()
             stopping.addBoth(self._stopped, process, then)
 

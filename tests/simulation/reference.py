@@ -43,6 +43,8 @@ class State(NamedTuple):
     roster: bytes
     config_version: int
     session_numbers: dict[int, int]
+    voter_memory: dict[int, int]
+    overhead_bytes: int
 
     @classmethod
     def of(cls, tree: Tree) -> State:
@@ -61,6 +63,8 @@ class State(NamedTuple):
             tree.roster,
             tree.config_version,
             dict(tree.session_numbers),
+            tree.voter_memory,
+            tree.overhead_bytes,
         )
 
 

@@ -21,7 +21,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl
-from znoded.tree import keyspace
+from znoded.tree import keyspace, memory
 from znoded.tree.acl import SUPER, Identity
 from znoded.tree.commands import HEAD_BYTES
 from znoded.tree.options import TreeOptions
@@ -58,6 +58,10 @@ def usage(nodes: Nodes, top: bytes) -> tuple[int, int]:
     return len(sizes), sum(sizes)
 
 
+def _memory_room(tree: Tree) -> int:
+    return tree.memory_limit_bytes - memory.estimate(tree)
+
+
 class Access(NamedTuple):
     """The tenant's policy, empty if it has none, and the phase of its move."""
 
@@ -89,6 +93,7 @@ class Before(NamedTuple):
     access: Access
     options: TreeOptions
     room_bytes: int
+    memory_room_bytes: int
 
     def exceeded(self, path: bytes, data: bytes, is_create: bool) -> str:
         """The limit that this write would exceed; empty for none."""
@@ -100,6 +105,10 @@ class Before(NamedTuple):
                 return "children_bytes"
         if max(self.room_bytes, 0) < added_bytes + is_create * (len(path) + ZNODE_BYTES):
             return "keyspace_bytes"
+        is_first_child = not any(each.startswith(parent + b"/") for each in self.nodes)
+        new_bytes = 2 * len(path) + ZNODE_BYTES + 400 + is_first_child * (400 + len(parent))
+        if max(self.memory_room_bytes, 0) < added_bytes + is_create * new_bytes:
+            return "memory_bytes"
 
         def is_above(top: bytes, max_znodes: int, max_bytes: int) -> bool:
             znodes, data_bytes = usage(self.nodes, top)
@@ -148,12 +157,16 @@ class Rules:
             elif step.op == Op.MULTI:
                 grown_bytes = before.room_bytes - (tree.keyspace_limit_bytes - tree.keyspace_bytes)
                 require(grown_bytes <= max(before.room_bytes, 0), "T3", f"zxid {tree.zxid} exceeds the keyspace limit")
+                is_within_memory = _memory_room(tree) >= min(before.memory_room_bytes, 0)
+                require(is_within_memory, "T3", f"zxid {tree.zxid} exceeds the memory limit")
         access = Access.of(nodes)
         if access != self._accesses[-1]:
             self._zxids.append(tree.zxid)
             self._accesses.append(access)
         self._check_usage(tree, access)
-        self._before = Before(nodes, access, tree.options, tree.keyspace_limit_bytes - tree.keyspace_bytes)
+        self._before = Before(
+            nodes, access, tree.options, tree.keyspace_limit_bytes - tree.keyspace_bytes, _memory_room(tree)
+        )
         self.nodes, self.level = nodes, tree.level
 
     def _check_write(self, before: Before, tree: Tree, step: Step) -> None:
@@ -190,6 +203,7 @@ class Rules:
     def _check_usage(self, tree: Tree, access: Access) -> None:
         at = f"at zxid {tree.zxid}"
         require(tree.keyspace_bytes == keyspace.measure(tree), "T4", f"the size of the keyspace is wrong {at}")
+        require(tree.overhead_bytes == memory.measure_overhead(tree), "T4", f"the memory estimate is wrong {at}")
         if not access.policy or access.phase not in ("settled", "frozen"):
             return
         tenant = tree.tenants.by_name[NAME]

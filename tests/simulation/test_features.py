@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.simulation.memory import has_little_memory
 from tests.simulation.moves import has_moves
 from tests.simulation.settings import has_own_settings
 from tests.simulation.simulation import run
@@ -17,6 +18,7 @@ LIMITS = {
     "write refused by a role", "secret refused", "request delayed by a rate", "refused by a tenant's quota",
     "refused by a ZooKeeper quota", "refused by keyspace_bytes", "refused by children_bytes",
 }  # fmt: skip
+MEMORY = {"refused by memory_bytes", "growth resumes with more memory", "memory limit ends with its voter"}
 MOVES = {
     "tenant left", "tenant came back", "move aborted", "mover crashed", "write to a frozen tenant",
     "session ended by a move",
@@ -25,8 +27,12 @@ MOVES = {
 
 @pytest.mark.parametrize(
     ("situations", "can_reach"),
-    [(LIMITS, lambda seed: has_tenant(seed) and has_own_settings(seed)), (MOVES, has_moves)],
-    ids=["limits", "moves"],
+    [
+        (LIMITS, lambda seed: has_tenant(seed) and has_own_settings(seed)),
+        (MOVES, has_moves),
+        (MEMORY, has_little_memory),
+    ],
+    ids=["limits", "moves", "memory"],
 )
 def test_some_seed_comes_to_each_situation(situations: set[str], can_reach: Callable[[int], bool]) -> None:
     missing = set(situations)

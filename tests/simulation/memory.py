@@ -1,0 +1,105 @@
+"""Members with little memory for the tree, which changes while they run. `rules` checks each write against the limit.
+
+M1  the log gives a voter only a figure that it has had, and keeps that while it is a voter, whoever leads
+M2  in a calm cluster every member holds the present figures of the voters, and those of nobody else
+M3  when the voters get more memory, the tree grows again
+"""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from tests.simulation.reference import Step
+from tests.simulation.settings import has_own_settings
+from tests.zab_raft.core.history import require
+from znoded.member.membership import TreeMembership
+from znoded.tree import memory
+from znoded.tree.commands import SET_MEMORY
+from znoded.tree.tree import Tree
+
+if TYPE_CHECKING:
+    from tests.simulation.simulation import Simulation
+
+#: Of the runs in which the members' settings differ.
+ODDS = 0.5
+CHANGE_EVERY_S = 1.0
+PLENTY = 1 << 30
+#: 0 is a member that has the limit switched off.
+ROOMS = (0, 6_000, 9_000, 14_000, PLENTY, PLENTY)
+
+
+def has_little_memory(seed: int) -> bool:
+    return has_own_settings(seed) and random.Random(f"{seed} little memory").random() < ODDS
+
+
+class Memory:
+    """Each machine's room for the tree."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} memory")
+        self.is_limited = simulation.settings_may_differ and has_little_memory(simulation.seed)
+        self._rooms: dict[int, int] = {}
+        self._reported: defaultdict[int, set[int]] = defaultdict(set)
+        self._logged: dict[int, int] = {}
+        self._estimate = 0
+        #: The limit that the tree was last found within one znode of.
+        self._full_at: int | None = None
+        self._has_plenty = False
+
+    def room_of(self, number: int) -> int:
+        if number not in self._rooms:
+            self._rooms[number] = PLENTY if self._has_plenty else self._chance.choice(ROOMS)
+        self._reported[number].add(self._rooms[number])
+        return self._rooms[number]
+
+    def start(self) -> None:
+        if self.is_limited:
+            self._simulation.world.at(self._chance.expovariate(1 / CHANGE_EVERY_S), "memory", self._change)
+
+    def _change(self) -> None:
+        if not self._simulation.is_calm:
+            self._rooms.pop(self._chance.choice(list(self._simulation.machines)), None)
+            self.start()
+
+    def forget(self) -> None:
+        """The next command meets another state than the last one left."""
+        self._logged, self._full_at = {}, None
+
+    def applied(self, tree: Tree, step: Step) -> None:
+        logged, estimate = tree.voter_memory, memory.estimate(tree)
+        for number, room_bytes in logged.items():
+            require(room_bytes in self._reported[number], "M1", f"member {number} never had {room_bytes} bytes")
+        roster = TreeMembership(tree).current if self._logged != logged else None
+        for number in self._logged.keys() - logged.keys():
+            is_voter = roster.raft_id(number) in roster.voters
+            require(step.op == SET_MEMORY, "M1", f"the memory of member {number} is lost at zxid {tree.zxid}")
+            require(not is_voter or 0 in self._reported[number], "M1", f"voter {number} loses its memory limit")
+            self._simulation.reached["memory limit ends with its voter"] += not is_voter
+        if estimate + memory.ZNODE_BYTES > tree.memory_limit_bytes:
+            self._full_at = tree.memory_limit_bytes
+        elif self._full_at is not None and estimate > max(self._full_at, self._estimate):
+            self._simulation.reached["growth resumes with more memory"] += 1
+            self._full_at = None
+        self._logged, self._estimate = logged, estimate
+
+    def finish(self) -> None:
+        if not self.is_limited:
+            return
+        simulation = self._simulation
+        simulation._await("memory of the voters in the log (M2)", self._is_logged)
+        self._has_plenty = True
+        self._rooms.clear()
+        simulation._await("more memory in the log (M3)", self._is_logged)  # from here on, T3 allows no refusal for it
+
+    def _is_logged(self) -> bool:
+        simulation = self._simulation
+        if not simulation._has_leader():
+            return False
+        leader = simulation.leader()
+        roster = leader.replica.roster
+        voters = [roster.members[each].number for each in roster.voters] or [leader.number]
+        wanted = {number: self.room_of(number) for number in voters if self.room_of(number)}
+        return all(each.tree.voter_memory == wanted for each in simulation.machines.values() if each.is_in_cluster)
