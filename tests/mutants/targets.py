@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import catch_up, core, digests, healing, leases, log, repair, timeouts, tree, voters
+from tests.mutants import catch_up, core, digests, healing, leases, log, memory, repair, timeouts, tree, voters
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -82,6 +82,12 @@ LEASES = Room(
 TIMEOUTS = Room("znoded", timeouts.MUTANTS, timeouts.TESTS)
 ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
 ROOMS += [
+    Room("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
+    Room(
+        "znoded",
+        memory.SIMULATED,
+        ["tests/simulation/test_features.py::test_some_seed_comes_to_each_situation[memory]"],
+    ),
     Room("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
     Room("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),
     Room("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),
