@@ -11,7 +11,7 @@ from znoded.zab_raft.replica.machine import Flow
 
 SMALL_BYTES = 4096
 #: For each byte of a multi or a transaction: a megabyte may be 30,000 operations.
-MULTI_WEIGHT = 4
+MULTI_WEIGHT = 16
 
 _OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
 _SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
