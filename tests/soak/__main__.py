@@ -133,22 +133,23 @@ def soak(directory, options):
     seconds = options.minutes * 60
     with ExitStack() as running:
         servers = start(directory, options, running)
-        ports = [server.client_port for name, server in servers.items() if name != "absent"]
-        load.fill(ports[0])
-        bystander = running.enter_context(closing(Bystander(ports)))
+        ports = {name: server.client_port for name, server in servers.items() if name != "absent"}
+        load.fill(ports["leader"])
+        bystanders = {name: running.enter_context(closing(Bystander(port))) for name, port in ports.items()}
         began_s = time.monotonic()
-        with load.running(ports, seconds + load.TIMEOUT_S) as counts:
+        with load.running(list(ports.values()), seconds + load.TIMEOUT_S) as counts:
             faults = list(Soak(servers, servers["absent"], seconds).run(counts))
             done, elapsed_s = counts(), time.monotonic() - began_s
         print("load:", ", ".join(f"{kind} {total} ({total / elapsed_s:.1f}/s)" for kind, total in done.items()))
         faults += [f"no {kind} were answered" for kind in load.WORK if not done[kind]]
-        if not bystander.has_its_session():
-            faults.append("the bystander lost its session")
-        for kind, latencies_s in bystander.latencies_s.items():
-            ordered = sorted(latencies_s) or [0]
-            p50, p99, worst = (1000 * ordered[int(share * (len(ordered) - 1))] for share in (0.5, 0.99, 1))
-            print(f"bystander: {len(latencies_s)} {kind}s, p50 {p50:.0f} ms, p99 {p99:.0f} ms, worst {worst:.0f} ms")
-        print(f"bystander: {bystander.disconnects} disconnects")
+        for name, bystander in bystanders.items():
+            if not bystander.has_its_session():
+                faults.append(f"the bystander at the {name} lost its session")
+            print(f"bystander at the {name}: {bystander.disconnects} disconnects")
+            for kind, latencies_s in bystander.latencies_s.items():
+                ordered = sorted(latencies_s) or [0]
+                p50, p99, worst = (1000 * ordered[int(share * (len(ordered) - 1))] for share in (0.5, 0.99, 1))
+                print(f"  {len(latencies_s)} {kind}s, p50 {p50:.0f} ms, p99 {p99:.0f} ms, worst {worst:.0f} ms")
     return faults
 
 

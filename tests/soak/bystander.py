@@ -11,16 +11,16 @@ from kazoo.handlers.threading import KazooTimeoutError
 SESSION_TIMEOUT_S = 10
 PACE_S = 0.1
 PATIENCE_S = 60
-PATH = "/bystander"
 
 
 class Bystander:
     """`latencies_s` include the requests that failed."""
 
-    def __init__(self, ports):
-        self._client = KazooClient(",".join(f"127.0.0.1:{port}" for port in ports), SESSION_TIMEOUT_S)
+    def __init__(self, port):
+        self._path = f"/bystander-{port}"
+        self._client = KazooClient(f"127.0.0.1:{port}", SESSION_TIMEOUT_S)
         self._client.start(PATIENCE_S)
-        self._client.create_async(PATH, ephemeral=True).get(timeout=PATIENCE_S)
+        self._client.create_async(self._path, ephemeral=True).get(timeout=PATIENCE_S)
         self._session_id = self._client.client_id[0]
         self._states = []
         self._client.add_listener(self._states.append)
@@ -36,7 +36,7 @@ class Bystander:
         deadline_s = time.monotonic() + PATIENCE_S
         while time.monotonic() < deadline_s:
             with suppress(KazooException, KazooTimeoutError):
-                stat = self._client.exists_async(PATH).get(timeout=PATIENCE_S)
+                stat = self._client.exists_async(self._path).get(timeout=PATIENCE_S)
                 return stat is not None and stat.ephemeralOwner == self._session_id
             time.sleep(PACE_S)
         return False
@@ -47,7 +47,8 @@ class Bystander:
         self._client.close()
 
     def _run(self):
-        calls = {"read": lambda: self._client.get_async(PATH), "write": lambda: self._client.set_async(PATH, b"here")}
+        client, path = self._client, self._path
+        calls = {"read": lambda: client.get_async(path), "write": lambda: client.set_async(path, b"here")}
         while not self._is_done.wait(PACE_S):
             for kind, call in calls.items():
                 began_s = time.monotonic()
