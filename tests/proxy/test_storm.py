@@ -1,4 +1,6 @@
-"""A reconnect storm at a proxy."""
+"""A reconnect storm, or plain overload, at a proxy."""
+
+import pytest
 
 from tests.server.harness import Client, set_data
 from znoded.server.resumes import STORM_WAITING
@@ -45,3 +47,18 @@ def test_an_upstream_that_is_slow_in_a_storm_is_kept_while_it_sends_commands(net
     log.confirm_reads = server.member.feed.confirm_reports = lambda _then: None
     net.wait(3.5)
     assert not proxy.member.backend.reaches_leader
+
+
+@pytest.mark.parametrize(("others_delay_s", "address"), [(1.5, A), (0, B)])
+def test_a_slow_upstream_that_sends_commands_is_left_only_for_a_faster_one(net, others_delay_s, address):
+    server, proxy = net.server(A, B), net.proxy(A, B)
+    writer, client, log = server.client(), proxy.client(), server.member.backend
+    first = server.member.feed._downstreams[net.pipe_of(proxy).upstream_end]
+
+    def confirm(then):
+        net.clock.callLater(1.5 if getattr(then, "func", None) == first._confirmed else others_delay_s, then, True)
+
+    log.confirm_reads = server.member.feed.confirm_reports = confirm
+    net.wait(10, lambda: writer.send(set_data(1, b"/")))
+    upstream = proxy.member.backend
+    assert (upstream.address, upstream.changes, client.is_closed) == (address, address != A, False)

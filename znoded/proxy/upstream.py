@@ -376,9 +376,17 @@ class Upstream:
             is_last_resort = not self._copy.cluster or is_alone or now_s - link.welcomed_s > SPARE_S / 2
             if why := self._why_not_cluster(link.welcome):
                 self._search.reject(link, why)
+            elif self._is_as_busy(link, now_s):
+                continue
             elif (is_seamless or is_last_resort) if self._is_late else (is_seamless and link.welcome.writable):
                 self._subscribe(link, link.welcome)
                 return
+
+    def _is_as_busy(self, candidate: Link, now_s: float) -> bool:
+        """In an overloaded cluster all upstreams are slow, and a change would only add to the wait."""
+        is_streaming = self._is_started and self.writable and now_s - self._committed_s < self._election_s
+        assert candidate.opened_s is not None
+        return is_streaming and 3 * (candidate.welcomed_s - candidate.opened_s) > now_s - self._reads.fresh_s
 
     def _why_not_cluster(self, welcome: Welcome) -> str:
         """Going back and forth between two clusters would hand out each lock twice. A majority cannot be in both."""
