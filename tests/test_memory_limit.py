@@ -2,10 +2,11 @@
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import QuotaExceededError
+from kazoo.exceptions import ConnectionLoss, QuotaExceededError
 
 from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded
+from tests.server_process import ServerProcess
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -14,6 +15,11 @@ FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
 SMALL = '[limits]\nmemory_bytes = "32MiB"\n'
 ROOM_BYTES = 2 << 20
 VALUE = bytes(800_000)
+
+
+class CappedServer(ServerProcess):
+    def _command(self):
+        return ["bash", "-c", 'ulimit -d 300000 && exec "$@"', "bash", *super()._command()]
 
 
 def limit_at(client):
@@ -45,5 +51,36 @@ def test_the_smallest_voter_limits_all_while_it_is_down_and_until_it_has_more(tm
         cell[2].launch()
         wait_until(lambda: limit_at(client) > ROOM_BYTES)
         client.create("/d", VALUE)
+        client.stop()
+        client.close()
+
+
+def fill(client, prefix):
+    """The number of znodes that were created until one was refused."""
+    for count in range(400):
+        try:
+            client.create(f"/{prefix}{count}", VALUE)
+        except QuotaExceededError:
+            return count
+    raise AssertionError("more was taken than the process has memory")
+
+
+def test_a_full_server_is_killed_after_many_writes_and_goes_on_under_the_same_cap(tmp_path):
+    with CappedServer(tmp_path) as server:
+        client = KazooClient(server.address, timeout=40)
+        client.start()
+        client.create("/owned", ephemeral=True)
+        wait_until(lambda: limit_at(client))
+        count = fill(client, "old")
+        for result in [client.set_async(f"/old{number}", VALUE) for number in range(count)]:
+            result.get()
+        server.kill()
+        server.start()
+        wait_until(lambda: client.exists("/owned"), ignoring=ConnectionLoss)
+        assert client.get("/old0")[0] == VALUE
+        assert fill(client, "new") == 0
+        for number in range(5):
+            client.delete(f"/old{number}")
+        assert fill(client, "new") == 5
         client.stop()
         client.close()
