@@ -75,3 +75,6 @@ def test_mapped_files_take_from_the_address_space(tmp_path, rlimits):
     (tmp_path / "proc/self/status").write_text("VmSize:\t   61440 kB\nVmData:\t   10240 kB\n")
     rlimits[resource.RLIMIT_AS] = 80 * MIB
     assert process_limit(1, root=tmp_path).size_bytes == 30 * MIB
+    assert process_limit(1, root=tmp_path, map_bytes=40 * MIB).size_bytes == 30 * MIB
+    rlimits[resource.RLIMIT_AS] = 130 * MIB
+    assert process_limit(1, root=tmp_path, map_bytes=70 * MIB).size_bytes == 10 * MIB

@@ -27,6 +27,7 @@ from znoded.net.process import ProcessService
 from znoded.net.reactor import set_up_reactor
 from znoded.net.reactor_types import Reactor
 from znoded.net.supervisor import Supervisor
+from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES
 
 log = Logger()
 
@@ -125,7 +126,10 @@ class ServerService(Service):
 
     def _memory_limit(self) -> MemoryLimit | None:
         stated_bytes = self._config.limits.memory_bytes
-        return None if stated_bytes == 0 else process_limit(process_count(self._config), stated_bytes)
+        if stated_bytes == 0:
+            return None
+        map_bytes = 0 if self._config.is_proxy else FIRST_MAP_BYTES
+        return process_limit(process_count(self._config), stated_bytes, map_bytes=map_bytes)
 
     def _failed(self, failure: Failure) -> None:
         """Errors of the system and those with a class of their own say what is wrong; any other needs its traceback."""

@@ -24,9 +24,12 @@ class MemoryLimit(NamedTuple):
     source: str
 
 
-def process_limit(processes: int, stated_bytes: int | None = None, root: Path = Path("/")) -> MemoryLimit:
+def process_limit(
+    processes: int, stated_bytes: int | None = None, root: Path = Path("/"), map_bytes: int = 0
+) -> MemoryLimit:
     """What each process of a server has. They share the machine and the cgroup, or `stated_bytes` in place of both.
 
+    `map_bytes` is the size of a file mapping that counts also before it is made.
     Raises OSError if a file cannot be read for now, as when no descriptor is free.
     """
     if stated_bytes:
@@ -36,15 +39,17 @@ def process_limit(processes: int, stated_bytes: int | None = None, root: Path = 
         shared += (MemoryLimit(size_bytes, "the cgroup's limit") for size_bytes in _cgroup_limits(root))
     size_bytes, source = min(shared)
     share = MemoryLimit(size_bytes // processes, source + (f", shared by {processes} processes" * (processes > 1)))
-    return min([share, *_resource_limits(root)])
+    return min([share, *_resource_limits(root, map_bytes)])
 
 
-def _resource_limits(root: Path) -> Iterator[MemoryLimit]:
+def _resource_limits(root: Path, map_bytes: int) -> Iterator[MemoryLimit]:
     if (data_bytes := resource.getrlimit(resource.RLIMIT_DATA)[0]) != resource.RLIM_INFINITY:
         yield MemoryLimit(data_bytes, "ulimit -d")
     if (space_bytes := resource.getrlimit(resource.RLIMIT_AS)[0]) != resource.RLIM_INFINITY:
         sizes_kib = dict(re.findall(r"^(Vm\w+):\s+(\d+) kB", _read(root / "proc/self/status"), re.MULTILINE))
         mapped_bytes = (int(sizes_kib.get("VmSize", 0)) - int(sizes_kib.get("VmData", 0))) << 10
+        if mapped_bytes < map_bytes:
+            mapped_bytes += map_bytes
         yield MemoryLimit(max(space_bytes - mapped_bytes, 0), "ulimit -v, less the mapped files")
 
 
