@@ -32,7 +32,12 @@ MUTANTS = [
         "        if response.granted and response.term != self.term + response.pre_vote:\n            return\n",
         "",
     ),
-    Mutant("applied-entries-have-no-limit", "node.py", "log.stored.evict(self.raft.options.applied_bytes)", "pass"),
+    Mutant(
+        "applied-entries-have-no-limit",
+        "node.py",
+        "self.raft.log.stored.evict(self.raft.options.applied_bytes)",
+        "pass",
+    ),
     Mutant("snapshot-from-before-the-log-is-sent", "leadership.py", "self._log.oldest_index - 1, 1)", "1)"),
     Mutant("last-vote-counts", "tally.py", "self._votes.setdefault(voter, granted)", "self._votes[voter] = granted"),
     Mutant(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import accumulate, chain, combinations_with_replacement
+from itertools import accumulate, chain, combinations_with_replacement, pairwise
 from unittest.mock import patch
 
 import pytest
@@ -14,7 +14,7 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
 from znoded.zab_raft.core.log import PORTION_ENTRIES, RaftLog
 from znoded.zab_raft.core.messages import Entry, EntryKind, Snapshot, size_bytes
-from znoded.zab_raft.core.stored import StoredLog
+from znoded.zab_raft.core.stored import EVICTION_ENTRIES, StoredLog
 
 THREE = Configuration.of([1, 2, 3])
 
@@ -304,6 +304,23 @@ def test_only_applied_entries_above_the_limit_are_evicted() -> None:
     assert (stored.first_index, stored.term(4)) == (5, 2)
     stored.evict(1)
     assert stored.slice(stored.first_index, 9) == entries[6:]
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_a_long_log_leaves_memory_in_short_steps(is_forgotten: bool) -> None:
+    entries = entries_of([1] * 20 * EVICTION_ENTRIES + [2, 3])
+    stored, limit_bytes = StoredLog(Snapshot(0, 1, THREE), entries), size_bytes(entries) - 1
+    stored.applied_to(len(entries))
+    if is_forgotten:
+        stored.compact(Snapshot(len(entries), 3, THREE), keep_from=len(entries))
+    held = [len(entries), len(stored._data)]
+    for _ in range(30):
+        stored.evict(limit_bytes)
+        held.append(len(stored._data))
+        assert stored.slice(len(entries), len(entries) + 1) == entries[-1:]
+        assert [stored.term(index) for index in (1, len(entries) - 1)] == [None if is_forgotten else 1, 2]
+    assert max(before - after for before, after in pairwise(held)) == EVICTION_ENTRIES
+    assert held[-1] == (1 if is_forgotten else len(entries) - EVICTION_ENTRIES)
 
 
 def test_what_is_applied_is_never_replaced() -> None:

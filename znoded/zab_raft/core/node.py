@@ -213,6 +213,7 @@ class Node:
     def tick(self) -> None:
         """One tick of monotonic time passed. After a pause, at most one is told."""
         self.raft.tick()
+        self._evict()
 
     @_unless_failed
     def campaign(self) -> None:
@@ -378,11 +379,14 @@ class Node:
         if index <= log.applied or log.unstable.snapshot:
             return  # a snapshot takes, or took, the place of what was applied
         log.applied_to(index)
-        log.stored.evict(self.raft.options.applied_bytes)
+        self._evict()
         self._applying.free_to(index)
         while self._changes and self._changes[0].index <= index:
             self.raft.apply_change(self._changes.popleft())
         self.raft.applied()
+
+    def _evict(self) -> None:
+        self.raft.log.stored.evict(self.raft.options.applied_bytes)
 
     def _take_committed(self) -> list[Entry]:
         if self.holds_committed:

@@ -18,6 +18,9 @@ from znoded.zab_raft.core.messages import (
 )
 from znoded.zab_raft.core.unread import Unread
 
+#: Applied entries leave memory in steps of at most so many: to free hundreds of thousands takes tens of ms.
+EVICTION_ENTRIES = 4096
+
 
 class StoredLog:
     """Durable entries without a gap, from some first one to the last, and the newest durable snapshot.
@@ -58,7 +61,8 @@ class StoredLog:
 
     @property
     def first_index(self) -> int:
-        return self._base_index + 1
+        """The first entry that can be had from memory. Forgotten ones before it may wait for `evict` to free them."""
+        return max(self._base_index + 1, self.oldest_index)
 
     @property
     def oldest_index(self) -> int:
@@ -85,7 +89,7 @@ class StoredLog:
         if place > 0:
             return self._unapplied[place - 1].term if place <= len(self._unapplied) else None
         place = index - self._base_index
-        if place > 0:
+        if place > 0 and index >= self._term_runs[0][0]:
             return self._terms[place - 1]
         runs = bisect_right(self._term_runs, index, key=itemgetter(0))
         return self._term_runs[runs - 1][1] if runs else None
@@ -99,7 +103,7 @@ class StoredLog:
         offset = self._applied_index + 1
         if first_index >= offset:
             return self._unapplied[first_index - offset : end_index - offset]
-        part = slice(first_index - self.first_index, end_index - self.first_index)
+        part = slice(first_index - self._base_index - 1, end_index - self._base_index - 1)
         rows = zip(count(first_index), self._terms[part], self._kinds[part], self._data[part])
         return entries_from_rows(rows) + self._unapplied[: max(end_index - offset, 0)]
 
@@ -143,15 +147,16 @@ class StoredLog:
         self._unapplied_bytes -= data_bytes
 
     def evict(self, limit_bytes: int) -> None:
-        """Drop the oldest applied entries if they exceed the limit, whether or not the snapshot covers them."""
-        if self._applied_bytes <= limit_bytes:
-            return
-        excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # a tenth more, as each drop moves all the rest
-        gone = 0
-        while excess_bytes > 0:
-            excess_bytes -= len(self._data[gone]) + ENTRY_OVERHEAD_BYTES
-            gone += 1
-        self._drop_to(self._base_index + gone)
+        """Free a step of the forgotten entries; and the oldest applied ones above the limit, saved or not."""
+        if (forgotten := self._term_runs[0][0] - self._base_index) > 0:
+            self._drop(min(forgotten, EVICTION_ENTRIES))
+        while self._applied_bytes > limit_bytes:
+            excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # more, as each drop moves all the rest
+            gone = 0
+            while excess_bytes > 0 and gone < EVICTION_ENTRIES:
+                excess_bytes -= len(self._data[gone]) + ENTRY_OVERHEAD_BYTES
+                gone += 1
+            self._drop(gone)
 
     def restore(self, snapshot: Snapshot) -> None:
         """A snapshot became durable and replaces the whole log."""
@@ -179,17 +184,14 @@ class StoredLog:
         """The entries up to `index`, which is applied, cannot be read any more."""
         term = self.term(index)
         if term is not None:
-            self._drop_to(index)
             self._term_runs = [(index, term), *(run for run in self._term_runs if run[0] > index)]
 
-    def _drop_to(self, base: int) -> None:
-        if base > self._base_index:
-            gone = base - self._base_index
-            while (place := bisect_right(self._terms, self._term_runs[-1][1])) < gone:
-                self._term_runs.append((self.first_index + place, self._terms[place]))
-            self._base_index = base
-            self._applied_bytes -= _size_bytes(self._data[:gone])
-            del self._terms[:gone], self._kinds[:gone], self._data[:gone]
+    def _drop(self, gone: int) -> None:
+        while (place := bisect_right(self._terms, self._term_runs[-1][1])) < gone:
+            self._term_runs.append((self._base_index + 1 + place, self._terms[place]))
+        self._base_index += gone
+        self._applied_bytes -= _size_bytes(self._data[:gone])
+        del self._terms[:gone], self._kinds[:gone], self._data[:gone]
 
 
 def _size_bytes(data: Sequence[bytes]) -> int:
