@@ -23,6 +23,6 @@ DEPENDENCES = [
     Mutant("expiry-in-set-order", "sessions.py", "sorted(session.ephemerals or ())", "list(session.ephemerals or ())"),
     Mutant("lock-delay-in-set-order", "lock_delay.py", "origin, _ = min(numbered)", "origin, _ = numbered[0]"),
     Mutant("options-are-local", "term.py", "tree.options = options", "pass"),
-    Mutant("counter-is-not-stored", "plain_create.py", "dirty.created.add(parent)", "pass"),
+    Mutant("counter-is-not-stored", "plain_create.py", "dirty.created[parent] = _pack_int(created + 1)", "pass"),
     Mutant("late-session-owns-nothing", "migration/txns.py", "if owner == session_id]", "if False]"),
 ]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from tests.tree.world import EPHEMERAL, SECRET, Client, World, check, create, delete, set_data, world
+from tests.tree.work import work_of
+from tests.tree.world import EPHEMERAL, SECRET, TTL, Client, World, check, create, create_ttl, delete, set_data, world
 from znoded.jute.ops import Perm
-from znoded.tree.tables import Changes
+from znoded.tree.tables import Changes, digest_input
 from znoded.tree.tree import Tree
 
 
@@ -214,3 +215,25 @@ def test_equal_acls_are_one_object_after_a_load(house: World, client: Client) ->
     tree = checkpoint.load()
     assert tree.acls[b"/a"] is tree.acls[b"/b"]
     assert house.tree.cell_secret == tree.cell_secret == SECRET
+
+
+def test_to_take_the_changes_runs_no_code_for_each_znode(house: World, client: Client) -> None:
+    def work_after(count: int) -> int:
+        for number in range(count):
+            path = b"/%d-%d" % (count, number)
+            client.create(path, acl=world(Perm.CREATE))
+            assert client.create_ttl(path + b"/x", 1_000) == path + b"/x"
+        house.tree.history.reset(house.tree.zxid)  # its share has a bound of its own
+        return work_of(lambda: (digest_input(house.tree), house.tree.take_changes()))
+
+    assert work_after(1) >= work_after(500)
+
+
+def test_a_multi_that_failed_leaves_counters_and_kinds_in_the_checkpoint(house: World, client: Client) -> None:
+    client.create_ttl(b"/t", 1_000)
+    client.create(b"/t/x", acl=world(Perm.READ))
+    client.create(b"/p")
+    client.multi_errors(delete(b"/t/x"), delete(b"/t"), create_ttl(b"/p/t", TTL, 5), check(b"/absent"))
+    checkpoint = Checkpoint()
+    checkpoint.write(house.tree.take_changes())
+    assert state(checkpoint.load()) == state(house.tree)

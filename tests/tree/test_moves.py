@@ -228,7 +228,7 @@ def test_a_freeze_stops_every_write_until_the_abort(house: World, root: Client) 
     put = TxnOp(Kind.PUT, b"/t/a/b", b"", None, 0, -1, None, True)
     assert root.send(TXN, TxnRequest(0, (), (put,), ()).encode())[0] == 0
     assert root.delete(b"/t/missing") == ErrorCode.NO_NODE
-    assert sweep_candidates(house.tree, lambda *_: True, 9) == []
+    assert sweep_candidates(house.tree, house.tree.kinds, lambda *_: True) == []
     stat = house.stat(b"/t/container")
     assert house.sweep(b"/t/container", stat.mzxid, stat.pzxid) == FROZEN
     assert held(house) == before
@@ -341,7 +341,7 @@ def test_a_time_to_live_starts_again_at_the_target(house, root, target) -> None:
     move(house, target)
     arrived = target.tree.zxid
     for aged, paths in (arrived - 1, [b"/t/container"]), (arrived, [b"/t/container", b"/t/ttl"]):
-        found = sweep_candidates(target.tree, lambda zxid, *_, aged=aged: zxid <= aged, 9)
+        found = sweep_candidates(target.tree, target.tree.kinds, lambda zxid, *_, aged=aged: zxid <= aged)
         assert sorted(path for path, _, _ in found) == paths
 
 

@@ -9,12 +9,12 @@ from znoded.jute.ops import Op
 from znoded.tree.sweep import sweep_candidates
 
 
-def candidates(house: World, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
-    return sweep_candidates(house.tree, lambda _mzxid, mtime, ttl_ms: now_ms - mtime > ttl_ms, limit)
+def candidates(house: World, now_ms: int) -> list[tuple[bytes, int, int]]:
+    return sweep_candidates(house.tree, house.tree.nodes, lambda _mzxid, mtime, ttl_ms: now_ms - mtime > ttl_ms)
 
 
-def due(house: World, now_ms: int | None = None, limit: int = 100) -> list[bytes]:
-    return [path for path, _, _ in candidates(house, now_ms or house.now_ms, limit)]
+def due(house: World, now_ms: int | None = None) -> list[bytes]:
+    return [path for path, _, _ in candidates(house, now_ms or house.now_ms)]
 
 
 def test_a_container_is_due_once_it_was_used_and_emptied(house: World, client: Client) -> None:
@@ -44,16 +44,10 @@ def test_a_ttl_node_is_due_when_it_was_childless_and_not_set_for_longer_than_its
     assert due(house, made_ms + 10_000) == [b"/t"]
 
 
-def test_no_more_are_given_than_asked_for(house: World, client: Client) -> None:
-    for n in range(5):
-        client.create_ttl(b"/t%d" % n, 1)
-    assert len(due(house, house.now_ms + 100, limit=3)) == 3
-
-
 def test_a_sweep_deletes_with_the_ordinary_events(house: World, client: Client) -> None:
     client.create_ttl(b"/t", 1)
     house.events()
-    [(path, mzxid, pzxid)] = candidates(house, house.now_ms + 2, 1)
+    [(path, mzxid, pzxid)] = candidates(house, house.now_ms + 2)
     assert house.sweep(path, mzxid, pzxid) == 0
     assert house.events() == [(DELETED, b"/t"), (CHILDREN, b"/")]
     assert house.tree.kinds == {}
@@ -61,12 +55,12 @@ def test_a_sweep_deletes_with_the_ordinary_events(house: World, client: Client) 
 
 def test_a_sweep_is_refused_when_the_node_has_changed_since(house: World, client: Client) -> None:
     client.create_ttl(b"/t", 1)
-    [before] = candidates(house, house.now_ms + 2, 1)
+    [before] = candidates(house, house.now_ms + 2)
     client.create(b"/t/x")
     assert house.sweep(*before) == ErrorCode.NOT_EMPTY
     client.delete(b"/t/x")
     assert house.sweep(*before) == ErrorCode.BAD_VERSION
-    [before] = candidates(house, house.now_ms + 2, 1)
+    [before] = candidates(house, house.now_ms + 2)
     client.set(b"/t")
     assert house.sweep(*before) == ErrorCode.BAD_VERSION
     client.delete(b"/t")

@@ -26,6 +26,7 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import Session, as_long, split_id
+from znoded.tree.tables import mark_all_dirty
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
 from znoded.tree.zookeeper_password import zookeeper_password
@@ -57,10 +58,7 @@ def to_tree(state: ZooKeeperState) -> Tree:
     quota.recount(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
     tree.overhead_bytes = memory.measure_overhead(tree)
-    dirty = tree.dirty
-    dirty.nodes = dict(tree.nodes)
-    dirty.created, dirty.acls, dirty.kinds = set(tree.created), set(tree.acls), set(tree.kinds)
-    dirty.sessions = set(tree.sessions)
+    mark_all_dirty(tree)
     return tree
 
 

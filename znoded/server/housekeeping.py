@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import LoopingCall
 
 from znoded.net.reactor_types import Reactor
@@ -20,6 +21,9 @@ from znoded.tree.sweep import sweep_candidates
 
 #: Nodes swept per round, at most: they must not stand before everybody's writes.
 SWEEPS_PER_ROUND = 10_000
+#: A round looks at so many containers and TTL nodes at a time, and then lets others have the reactor for a moment.
+SWEEP_STEP_NODES = 1_000
+SWEEP_PAUSE_S = 0.002
 LOBBY_CHECK_S = 1.0
 #: Between two looks at what lock-delays keep: somebody waits for each lock.
 DELAYS_LOOK_S = 0.2
@@ -41,6 +45,7 @@ class Housekeeping:
         self._delays = Delays()
         self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
+        self._next_sweep_step: IDelayedCall | None = None
         self._wall_offset_ms = 0  # from the monotonic clock, at the start
         state.tree.history.aged_revision = -1  # no age is known before `start`
         tree = state.config.tree
@@ -67,6 +72,9 @@ class Housekeeping:
         for timer, _ in self._timers:
             if timer.running:
                 timer.stop()
+        if self._next_sweep_step:
+            self._next_sweep_step.cancel()
+            self._next_sweep_step = None
 
     def _end_delays(self) -> None:
         """Every member looks at what a lock-delay keeps, so that whoever leads next knows since when."""
@@ -84,18 +92,26 @@ class Housekeeping:
         state.tree.history.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
 
     def _sweep(self) -> None:
-        """A wall clock that was set forward since the start makes no TTL node older."""
-        if self._availability.ends_sessions:
-            now_ms = self._state.monotonic_ms()
-            is_older = partial(self._ages.is_older, now_ms, min(wall_ms(), now_ms + self._wall_offset_ms))
-            self._propose_sweeps(sweep_candidates(self._state.tree, is_older, SWEEPS_PER_ROUND))
+        """Begin a round, unless the last one goes on."""
+        if self._availability.ends_sessions and not self._next_sweep_step:
+            self._sweep_step(list(reversed(self._state.tree.kinds)), SWEEPS_PER_ROUND)
 
-    def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> None:
-        """Have these nodes deleted, as many as the log takes for now."""
+    def _sweep_step(self, unseen: list[bytes], limit: int) -> None:
+        """Look at the last of `unseen`. A wall clock that was set forward since the start makes no TTL node older."""
+        self._next_sweep_step = None
+        if not self._availability.ends_sessions:
+            return
+        now_ms = self._state.monotonic_ms()
+        is_older = partial(self._ages.is_older, now_ms, min(wall_ms(), now_ms + self._wall_offset_ms))
+        found = sweep_candidates(self._state.tree, reversed(unseen[-SWEEP_STEP_NODES:]), is_older)
+        del unseen[-SWEEP_STEP_NODES:]
+        if self._propose_sweeps(found[:limit]) and unseen and len(found) < limit:
+            self._next_sweep_step = self._reactor.callLater(SWEEP_PAUSE_S, self._sweep_step, unseen, limit - len(found))
+
+    def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> bool:
+        """Have these nodes deleted, as many as the log takes for now. False if it did not take all."""
         time_ms = wall_ms()
-        for path, mzxid, pzxid in candidates:
-            if not self._backend.propose([sweep_node(time_ms, path, mzxid, pzxid)]):
-                return
+        return all(self._backend.propose([sweep_node(time_ms, *candidate)]) for candidate in candidates)
 
     def _look_at_tree(self) -> None:
         if not self._state.is_worker:  # its parent warns

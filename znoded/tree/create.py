@@ -158,16 +158,14 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     tree.nodes[path] = dirty.nodes[path] = node = data + stat
     tree.nodes[parent] = dirty.nodes[parent] = with_child_created(parent_node, zxid)
     tree.keyspace_bytes += added_bytes
-    tree.created[parent] = next_count(created)
+    tree.replace_created(parent, next_count(created))
     tree.link(path, parent, owner)
-    dirty.created.add(parent)
     if tree.indexes.credit:
         tree.indexes.changed(path, 1, data_bytes)
     if acl is not None:
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
-        tree.kinds[path] = CONTAINER if ttl_ms is None else ttl_ms
-        dirty.kinds.add(path)
+        tree.replace_kind(path, CONTAINER if ttl_ms is None else ttl_ms)
     tree.history.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_node[PARENT_END]))
     tree.events.append((_NODE_CREATED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))

@@ -74,10 +74,10 @@ def remove_node(tree: Tree, path: bytes) -> None:
     tree.unlink(path, parent, owner_of(node))
     if acl is not None:
         tree.replace_acl(path, None)
-    if tree.created.pop(path, None) is not None:
-        dirty.created.add(path)
-    if tree.kinds.pop(path, None) is not None:
-        dirty.kinds.add(path)
+    if path in tree.created:
+        tree.replace_created(path, None)
+    if path in tree.kinds:
+        tree.replace_kind(path, None)
     tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_node[PARENT_END]))
     tree.events.append((_NODE_DELETED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))

@@ -86,8 +86,7 @@ def keep(tree: Tree, path: bytes) -> None:
     tree.replace(kept, node)
     if tree.moves.at(path).phase is Phase.SETTLED:
         tree.replace(parent, with_child_created(parent_node, zxid))
-        tree.created[parent] = next_count(tree.created.get(parent, 0))
-        tree.dirty.created.add(parent)
+        tree.replace_created(parent, next_count(tree.created.get(parent, 0)))
     else:  # the parent's counters are being copied, so they stay as they were
         tree.replace(parent, before[:-STAT_BYTES] + parsed_stat(before)._replace(pzxid=zxid).encode())
     tree.link(kept, parent, owner_of(node))

@@ -10,6 +10,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from znoded.jute.ops import CreateFlags, EventType
+from znoded.jute.primitives import INT
 from znoded.jute.stat import STAT
 from znoded.tree.acl import OPEN_ACL_RECORD
 from znoded.tree.history.block import PARENT_END
@@ -37,6 +38,7 @@ _is_plain_name = re.compile(rb"[ -\-0-~][ -.0-~]*").fullmatch
 _LENGTH = struct.Struct(">I")
 _unpack_length, _pack_length, _pack_stat = _LENGTH.unpack_from, _LENGTH.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
+_pack_int = INT.pack
 _BEFORE_PARENT_END = slice(PARENT_END.start)
 _CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
 
@@ -90,7 +92,7 @@ def plain_create(
     new_end = _pack_child_fields(cversion + 1, middle, count + 1, zxid)
     nodes[parent] = dirty.nodes[parent] = parent_node[_BEFORE_PARENT_END] + new_end
     tree.created[parent] = created + 1
-    dirty.created.add(parent)
+    dirty.created[parent] = _pack_int(created + 1)
     if tree.indexes.credit:
         tree.indexes.changed(path, 1, data_bytes)
     if not is_ephemeral and (siblings := tree.children.get(parent)):

@@ -5,7 +5,7 @@ What a lock-delay keeps goes the same way.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
@@ -20,15 +20,17 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-def sweep_candidates(tree: Tree, is_older: Callable[[int, int, int], bool], limit: int) -> list[tuple[bytes, int, int]]:
-    """At most `limit` nodes to delete, each as (path, mzxid, pzxid) for its command.
+def sweep_candidates(
+    tree: Tree, paths: Iterable[bytes], is_older: Callable[[int, int, int], bool]
+) -> list[tuple[bytes, int, int]]:
+    """Those of the paths that are to be deleted, each as (path, mzxid, pzxid) for its command.
 
     `is_older(mzxid, mtime, ttl_ms)` tells whether a node's last change is older than its time to live. Nobody could
     refresh a node while its tenant was moving, so the end of the move counts as a change.
     """
     found: list[tuple[bytes, int, int]] = []
-    for path, kind in tree.kinds.items():
-        if path in tree.children:
+    for path in paths:
+        if (kind := tree.kinds.get(path)) is None or path in tree.children:
             continue
         placement = tree.moves.at(path)
         if placement.phase is not Phase.SETTLED:
@@ -37,8 +39,6 @@ def sweep_candidates(tree: Tree, is_older: Callable[[int, int, int], bool], limi
         was_used = path in tree.created
         if was_used if kind == CONTAINER else is_older(max(mzxid_of(node), placement.zxid), mtime_of(node), kind):
             found.append((path, mzxid_of(node), pzxid_of(node)))
-            if len(found) >= limit:
-                break
     return found
 
 

@@ -19,13 +19,13 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Mapping
 from itertools import chain
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts
-from znoded.tree.acl import encode_acl
+from znoded.tree.acl import Acls, encode_acl
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -49,7 +49,6 @@ Changed: TypeAlias = dict[bytes, bytes | None]
 Changes: TypeAlias = Mapping[bytes, Mapping[bytes, bytes | None]]
 #: Gives all of a table, by its name.
 ReadTable: TypeAlias = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
-V = TypeVar("V")
 
 SESSION = struct.Struct(">iqq")
 _SESSION_NUMBER = struct.Struct(">Bq")
@@ -60,20 +59,38 @@ _NOT_COMPARED = (HISTORY_OLDEST, b"base", b"jumps")
 
 
 class Dirty:
-    """What changed since the last checkpoint, by key.
+    """What changed since the last checkpoint, by key, with the values as they are stored (None: deleted).
 
-    Of nodes, by far the most, it holds the new values too (None: deleted), so that taking a checkpoint's share of them
-    costs next to nothing. The other values are looked up when they are taken.
+    So it costs nothing to take it, however much it is. Sessions change with each write, and are encoded when taken.
     """
 
-    __slots__ = ("acls", "created", "kinds", "nodes", "sessions")
+    __slots__ = ("_last_acl", "_last_encoded", "acls", "created", "kinds", "nodes", "sessions")
 
     def __init__(self) -> None:
         self.nodes: Changed = {}
-        self.created: set[bytes] = set()
-        self.acls: set[bytes] = set()
-        self.kinds: set[bytes] = set()
+        self.created: Changed = {}
+        self.acls: Changed = {}
+        self.kinds: Changed = {}
         self.sessions: set[int] = set()
+        self._last_acl: Acls | None = None
+        self._last_encoded = b""
+
+    def put_acl(self, path: bytes, acl: Acls | None) -> None:
+        """Paths that get the same ACL in a row share its bytes."""
+        if acl is not None and acl is not self._last_acl:
+            self._last_acl, self._last_encoded = acl, encode_acl(acl)
+        self.acls[path] = None if acl is None else self._last_encoded
+
+
+def mark_all_dirty(tree: Tree) -> None:
+    """For an empty checkpoint."""
+    dirty = tree.dirty = Dirty()
+    dirty.nodes.update(tree.nodes)
+    dirty.created.update(zip(tree.created, map(INT.pack, tree.created.values()), strict=True))
+    dirty.kinds.update(zip(tree.kinds, map(LONG.pack, tree.kinds.values()), strict=True))
+    for path, acl in tree.acls.items():
+        dirty.put_acl(path, acl)
+    dirty.sessions.update(tree.sessions)
 
 
 def take_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
@@ -83,10 +100,7 @@ def take_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
 
 def take_everything(tree: Tree) -> dict[bytes, Changed]:
     """All tables, for an empty checkpoint. The history begins anew, since most of it was in the old one only."""
-    dirty = tree.dirty
-    dirty.nodes = dict(tree.nodes)
-    dirty.created, dirty.acls, dirty.kinds = set(tree.created), set(tree.acls), set(tree.kinds)
-    dirty.sessions = set(tree.sessions)
+    mark_all_dirty(tree)
     tree.history.reset(tree.zxid)
     return tree.take_changes()
 
@@ -98,8 +112,7 @@ def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
     different versions compare digests, so a new key or table must stay absent until the cell has reached its level.
     """
     changes = _state_changes(tree, tree.dirty)
-    changes[NODES] = dict(changes[NODES])
-    return changes, compared_meta(tree)
+    return {table: values.copy() for table, values in changes.items()}, compared_meta(tree)
 
 
 def take_compared(tree: Tree) -> dict[bytes, Changed]:
@@ -119,9 +132,9 @@ def compared_meta(tree: Tree) -> bytes:
 def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
     return {
         NODES: dirty.nodes,
-        CREATED: _encoded(dirty.created, tree.created, INT.pack),
-        ACLS: _encoded(dirty.acls, tree.acls, encode_acl),
-        KINDS: _encoded(dirty.kinds, tree.kinds, LONG.pack),
+        CREATED: dirty.created,
+        ACLS: dirty.acls,
+        KINDS: dirty.kinds,
         SESSIONS: {
             LONG.pack(session_id): _encode_session(tree.sessions.get(session_id)) for session_id in dirty.sessions
         },
@@ -180,9 +193,9 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
     """These were taken but could not be stored: they are dirty again."""
     dirty = tree.dirty
     dirty.nodes = {**changes[NODES], **dirty.nodes}
-    dirty.created.update(changes[CREATED])
-    dirty.acls.update(changes[ACLS])
-    dirty.kinds.update(changes[KINDS])
+    dirty.created = {**changes[CREATED], **dirty.created}
+    dirty.acls = {**changes[ACLS], **dirty.acls}
+    dirty.kinds = {**changes[KINDS], **dirty.kinds}
     dirty.sessions.update(LONG.unpack(key)[0] for key in changes[SESSIONS])
     tree.history.restore()
     items = chain.from_iterable(values.items() for values in changes.values())
@@ -252,10 +265,6 @@ def _find_children_and_owners(tree: Tree) -> None:
     del children[b"/"][b"/"]  # the loop took the root for a child of itself
     tree.children = {parent: paths for parent, paths in children.items() if paths}
     tree.children_bytes = {parent: names_bytes(parent, paths) for parent, paths in tree.children.items()}
-
-
-def _encoded(keys: Iterable[bytes], table: Mapping[bytes, V], encode: Callable[[V], bytes]) -> Changed:
-    return {key: encode(table[key]) if key in table else None for key in keys}
 
 
 def _encode_numbers(numbers: Mapping[int, int]) -> bytes:

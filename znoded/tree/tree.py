@@ -14,7 +14,7 @@ from znoded import __version__
 from znoded.feature_level import Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
-from znoded.jute.primitives import JuteError, encode_buffer
+from znoded.jute.primitives import INT, LONG, JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
 from znoded.path_index import PathIndex
@@ -190,7 +190,7 @@ class Tree:
                 self.children_bytes[path] = names_bytes(path, children)
         self.acls[CONFIG] = _READ_ONLY_ACL
         self.dirty.nodes.update(self.nodes)
-        self.dirty.acls.update(self.acls)
+        self.dirty.put_acl(CONFIG, _READ_ONLY_ACL)
         self.keyspace_bytes = keyspace.measure(self)
         self.overhead_bytes = memory.measure_overhead(self)
 
@@ -354,11 +354,25 @@ class Tree:
         if acl is not None:
             self.acls[path] = acl
         self.keyspace_bytes += added_bytes
-        self.dirty.acls.add(path)
+        self.dirty.put_acl(path, acl)
         if self.indexes.credit:
             self.indexes.changed(path, 0, 0, added_bytes)
         if self.tenants is not None:
             self.tenants.count_overhead(path, 0, added_bytes)
+
+    def replace_created(self, path: bytes, count: int | None) -> None:
+        """Store how many children were ever created. None: none, or the znode is gone."""
+        if count is not None:
+            self.created[path], self.dirty.created[path] = count, INT.pack(count)
+        elif self.created.pop(path, None) is not None:
+            self.dirty.created[path] = None
+
+    def replace_kind(self, path: bytes, kind: int | None) -> None:
+        """Store that a znode is a container or has a time to live. None: neither, or the znode is gone."""
+        if kind is not None:
+            self.kinds[path], self.dirty.kinds[path] = kind, LONG.pack(kind)
+        elif self.kinds.pop(path, None) is not None:
+            self.dirty.kinds[path] = None
 
     def link(self, path: bytes, parent: bytes, owner: int) -> None:
         """A znode is a child of its parent, and an ephemeral of its owner if it has one."""

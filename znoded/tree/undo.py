@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from types import TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from znoded.tree import quota
 from znoded.tree.acl import Acls
@@ -12,8 +12,6 @@ from znoded.tree.znode import data_bytes_of, owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
-
-T = TypeVar("T")
 
 
 class _Before(NamedTuple):
@@ -79,12 +77,15 @@ class Undo:
                 tenants.count(path, added_nodes, added_bytes)
             if tree.indexes.credit:
                 tree.indexes.changed(path, added_nodes, added_bytes)
-            _put_back(tree.nodes, path, before.node)
+            if before.node is None:
+                tree.nodes.pop(path, None)
+            else:
+                tree.nodes[path] = before.node
             tree.dirty.nodes[path] = before.node
-            _put_back(tree.created, path, before.created)
+            tree.replace_created(path, before.created)
             if tree.acls.get(path) != before.acl:
                 tree.replace_acl(path, before.acl)
-            _put_back(tree.kinds, path, before.kind)
+            tree.replace_kind(path, before.kind)
         for top, limits in self.quotas.items():
             quota.put(tree, top, limits)
         if tenants is not None:
@@ -99,10 +100,3 @@ def _data_bytes(node: bytes | None) -> int:
 def _place(node: bytes | None) -> int | None:
     """Whether a path is among its parent's children, and whose ephemeral it is."""
     return None if node is None else owner_of(node)
-
-
-def _put_back(table: dict[bytes, T], path: bytes, value: T | None) -> None:
-    if value is None:
-        table.pop(path, None)
-    else:
-        table[path] = value

@@ -93,8 +93,8 @@ def _put_node(tree: Tree, reader: Reader) -> None:
         tree.link(path, parent, owner_of(node))
     tree.replace(path, node)
     put_acl(tree, path, acl)
-    _put(tree.created, tree.dirty.created, path, created or None)
-    _put(tree.kinds, tree.dirty.kinds, path, None if kind == _NO_KIND else kind)
+    tree.replace_created(path, created or None)
+    tree.replace_kind(path, None if kind == _NO_KIND else kind)
 
 
 def _remove_node(tree: Tree, path: bytes) -> None:
@@ -107,8 +107,8 @@ def _remove_node(tree: Tree, path: bytes) -> None:
     tree.keyspace_bytes -= len(path) + len(node)
     tree.unlink(path, parent_of(path), owner_of(node))
     put_acl(tree, path, None)
-    _put(tree.created, tree.dirty.created, path, None)
-    _put(tree.kinds, tree.dirty.kinds, path, None)
+    tree.replace_created(path, None)
+    tree.replace_kind(path, None)
 
 
 def _remove_session(tree: Tree, session_id: int) -> None:
@@ -117,13 +117,3 @@ def _remove_session(tree: Tree, session_id: int) -> None:
     del tree.sessions[session_id]
     tree.receipts.pop(session_id, None)
     tree.dirty.sessions.add(session_id)
-
-
-def _put(table: dict[bytes, int], dirty: set[bytes], path: bytes, value: int | None) -> None:
-    if table.get(path) == value:
-        return
-    dirty.add(path)
-    if value is None:
-        del table[path]
-    else:
-        table[path] = value

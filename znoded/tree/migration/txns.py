@@ -154,13 +154,11 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     tree.replace(path, node)
     parent_after = with_child_created(parent_node, txn.zxid)
     tree.replace(parent, with_creates(parent_after, creates, txn.zxid) if tree.level >= Level.SAFETY else parent_after)
-    tree.created[parent] = creates
-    tree.dirty.created.add(parent)
+    tree.replace_created(parent, creates)
     tree.link(path, parent, owner)
     acl = put_acl(tree, path, create.acl)
     if create.op in (Op.CREATE_CONTAINER, Op.CREATE_TTL):
-        tree.kinds[path] = CONTAINER if create.op == Op.CREATE_CONTAINER else max(1, create.ttl_ms)
-        tree.dirty.kinds.add(path)
+        tree.replace_kind(path, CONTAINER if create.op == Op.CREATE_CONTAINER else max(1, create.ttl_ms))
     tree.history.add((txn.zxid, txn.time_ms, _CREATED, path, b"", node, acl, parent_node[PARENT_END]))
     tree.events += ((_CREATED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:

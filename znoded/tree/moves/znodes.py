@@ -44,11 +44,9 @@ def load(tree: Tree, item: Item) -> None:
     if acl is not None:
         tree.replace_acl(path, tree.interned(acl))
     if created is not None:
-        tree.created[path] = created
-        tree.dirty.created.add(path)
+        tree.replace_created(path, created)
     if kind is not None:
-        tree.kinds[path] = kind
-        tree.dirty.kinds.add(path)
+        tree.replace_kind(path, kind)
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes_of(node))
     quota.limits_changed(tree, path)
@@ -103,8 +101,7 @@ def _add_child(tree: Tree, item: Item) -> None:
     parent = parent_of(item.path)
     parent_node = tree.nodes[parent]
     tree.replace(parent, with_child_created(parent_node, tree.zxid))
-    tree.created[parent] = next_count(tree.created.get(parent, 0))
-    tree.dirty.created.add(parent)
+    tree.replace_created(parent, next_count(tree.created.get(parent, 0)))
     load(tree, item)
     tree.history.add((tree.zxid, tree.time_ms, CREATED, item.path, b"", item.node, item.acl, parent_node[PARENT_END]))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
