@@ -8,6 +8,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from znoded.config import parse
 from znoded.config.memory import fitted, tree_room_bytes
+from znoded.daemon.worker import _as_worker
 from znoded.member.replication import cell_options
 from znoded.member.tree_machine import TreeMachine
 from znoded.net.memory import MemoryLimit
@@ -30,6 +31,11 @@ def test_buffers_shrink_with_the_memory_unless_they_are_set():
     assert (small.limits.outstanding_bytes, small.log.checkpoint_bytes) == (50 * MIB, 2 * MIB)
     assert (cell_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 8 * MIB)
     assert (cell_options(large), tree_options(large)) == (cell_options(config), tree_options(config))
+
+
+def test_a_worker_sizes_its_history_by_its_own_share_of_the_memory():
+    options = tree_options(_as_worker(fitted(parse({"client": {"workers": 3}}), 256 * MIB)))
+    assert (options.history_bytes, options.history_memory_bytes) == (8 * MIB, 8 * MIB)
 
 
 @pytest.mark.parametrize(("used_mib", "is_read"), [(10, True), (60, False)])

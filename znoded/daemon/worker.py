@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from znoded.config import Config
+from znoded.config.memory import process_count
 from znoded.config.proxy_file import HISTORY_BYTES
 from znoded.daemon.front_end import Hosting
 from znoded.daemon.proxy import Proxy, assemble_proxy
@@ -46,8 +47,10 @@ def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: R
 
 
 def _as_worker(config: Config) -> Config:
+    memory_bytes = (config.limits.memory_bytes or 0) // process_count(config)
     return replace(
         config,
+        limits=replace(config.limits, memory_bytes=memory_bytes),
         client=replace(config.client, workers=0),
         api=replace(config.api, listen=None),
         proxy=replace(config.proxy, upstream=(PARENT,), listen=None),
