@@ -33,6 +33,11 @@ def test_buffers_shrink_with_the_memory_unless_they_are_set():
     assert (cell_options(large), tree_options(large)) == (cell_options(config), tree_options(config))
 
 
+def test_the_writes_that_wait_under_backpressure_fit_into_the_reserve():
+    config = fitted(parse({}), 256 * MIB)
+    assert 2 * config.limits.outstanding_bytes <= cell_options(config).waiting_bytes <= 32 * MIB
+
+
 def test_a_worker_sizes_its_history_by_its_own_share_of_the_memory():
     options = tree_options(_as_worker(fitted(parse({"client": {"workers": 3}}), 256 * MIB)))
     assert (options.history_bytes, options.history_memory_bytes) == (8 * MIB, 8 * MIB)

@@ -17,7 +17,7 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, CellOptions, founding_table
+from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, WAITING_BYTES, CellOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
 
@@ -49,6 +49,7 @@ def cell_options(config: Config) -> CellOptions:
         log_tail_bytes=cell.log_tail_bytes,
         batch_delays=config.batch_delays,
         log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
+        waiting_bytes=buffer_bytes(config, WAITING_BYTES),
     )
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from znoded.zab_raft.replica import throttle as throttle_module
 from znoded.zab_raft.replica.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.machine import Flow
+from znoded.zab_raft.replica.options import WAITING_BYTES
 from znoded.zab_raft.replica.own_proposals import OwnProposals
 from znoded.zab_raft.replica.throttle import WINDOW_WEIGHT, Throttle
 
@@ -22,9 +22,9 @@ def weight_of(commands):
     return sum(len(command) for command in commands if command[2:3] == b"M")
 
 
-def limited(allowed_bytes=0):
+def limited(allowed_bytes=0, waiting_bytes=WAITING_BYTES):
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, waiting_bytes)
     throttle.tick(allowed_bytes, is_limited=True)
     return throttle, own
 
@@ -70,9 +70,8 @@ def test_session_commands_have_a_bound_too_until_writes_go_on():
     assert own.take() == [b"cS"]
 
 
-def test_new_sessions_cannot_add_waiting_writes_without_end(monkeypatch):
-    monkeypatch.setattr(throttle_module, "WAITING_BYTES_LIMIT", 1000)
-    throttle, own = limited()
+def test_new_sessions_cannot_add_waiting_writes_without_end():
+    throttle, own = limited(waiting_bytes=1000)
     throttle.add([b"aS", b"aW" + bytes(1000), b"bS"])
     assert own.take() == [b"aS"]
 
@@ -87,7 +86,7 @@ def test_what_waited_leaves_no_faster_than_the_log_takes_it():
 
 def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, WAITING_BYTES)
     flood = [b"aWM%03d" % number + bytes(100_000) for number in range(100)]
     throttle.add([*flood, b"aW"])
     throttle.tick(LIMIT_BYTES / 10, is_limited=False)
@@ -105,7 +104,7 @@ def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
 
 def test_multis_that_are_applied_in_time_never_wait():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES)
+    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, WAITING_BYTES)
     for _ in range(100):
         batch = [b"aWM" + bytes(100_000), b"bWM" + bytes(100_000)]
         throttle.add(batch)

@@ -19,6 +19,8 @@ STANDALONE_APPLYING_BYTES = 1 << 20
 #: Who streams a snapshot gives it up sooner, and tells the core; this is for a stream that nobody tells of.
 SNAPSHOT_MS = 30_000
 LOG_BACKLOG_BYTES = 32 << 20
+#: The writes that may wait under backpressure.
+WAITING_BYTES = 256 << 20
 
 
 def founding_table(roster: Membership) -> Table:
@@ -46,6 +48,7 @@ class CellOptions:
     log_tail_bytes: int = 32 << 20
     batch_delays: bool = True
     log_backlog_bytes: int = LOG_BACKLOG_BYTES
+    waiting_bytes: int = WAITING_BYTES
 
     @property
     def standalone(self) -> bool:

@@ -142,8 +142,8 @@ class Replica:
 
     @cached_property
     def _throttle(self) -> Throttle:
-        application = self._application
-        return Throttle(self._proposals.own, application.flow_of, application.weight_of, self.backlog_limit_bytes)
+        application, limits = self._application, (self.backlog_limit_bytes, self._options.waiting_bytes)
+        return Throttle(self._proposals.own, application.flow_of, application.weight_of, *limits)
 
     @cached_property
     def digests(self) -> Digests:

@@ -14,8 +14,6 @@ from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
 from znoded.zab_raft.replica.machine import Flow
 from znoded.zab_raft.replica.own_proposals import ChangeRequest, OwnProposals, Proposal
 
-#: While so much waits, session commands wait too: each new connection could add another write.
-WAITING_BYTES_LIMIT = 256 << 20
 #: Parts of the backlog's limit: what session commands may add once writes have stopped, and what may be under way.
 RESERVE_PARTS = 4
 WINDOW_PARTS = 8
@@ -24,7 +22,10 @@ WINDOW_WEIGHT = 4 << 20
 
 
 class Throttle:
-    """Passes proposals on to `own`, those of one flow in order."""
+    """Passes proposals on to `own`, those of one flow in order.
+
+    While `waiting_limit_bytes` wait, session commands wait too: each new connection could add another write.
+    """
 
     def __init__(
         self,
@@ -32,12 +33,14 @@ class Throttle:
         flow_of: Callable[[bytes], Flow | None],
         weight_of: Callable[[Sequence[bytes]], int],
         limit_bytes: int,
+        waiting_limit_bytes: int,
     ) -> None:
         #: What waits.
         self.count = self.size_bytes = 0
         self._own = own
         self._flow_of = flow_of
         self._weight_of = weight_of
+        self._waiting_limit_bytes = waiting_limit_bytes
         self._window_bytes = limit_bytes // WINDOW_PARTS
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
         self._passed = self._weight = 0
@@ -99,7 +102,7 @@ class Throttle:
         self._pass([proposal], weight)
 
     def _waits_for_rate(self, flow: Flow) -> bool:
-        has_reserve = self._reserve_bytes > 0 and self.size_bytes < WAITING_BYTES_LIMIT
+        has_reserve = self._reserve_bytes > 0 and self.size_bytes < self._waiting_limit_bytes
         return self._is_paced and (flow.is_write or not has_reserve)
 
     def _pass(self, proposals: Sequence[Proposal], weight: int) -> None:
