@@ -15,8 +15,11 @@ from tests.server.harness import House, create
 from tests.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
+from znoded.member.flows import flow_of, weight_of
 from znoded.server import housekeeping
 from znoded.tree.proposals import expire_session
+from znoded.zab_raft.replica.own_proposals import OwnProposals
+from znoded.zab_raft.replica.throttle import Throttle
 
 TOML = "tick_ms = 100\n"
 TIMEOUT_MS = 500
@@ -93,6 +96,18 @@ def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPa
     house = House()
     monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
     monkeypatch.setattr(type(house.member.availability), "ends_sessions", leads)
+    keep_a_lock(house)
+    monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms)
+    house.clock.advance(housekeeping.DELAYS_LOOK_S)
+    house.clock.advance(DELAY_MS / 1000 - 0.001)
+    assert house.replica.collected == []
+    monkeypatch.setattr(type(house.member.availability), "ends_sessions", True)  # it leads now, and knows since when
+    house.clock.advance(housekeeping.DELAYS_LOOK_S)
+    house.replica.commit()
+    assert not house.member.tree.kept
+
+
+def keep_a_lock(house: House) -> None:
     holder, other = house.client(), house.client()
     other.send(create(1, b"/zookeeper/lock_delay"), create(2, b"/zookeeper/lock_delay/lock", b"%d" % DELAY_MS))
     other.send(create(3, b"/lock"))
@@ -102,14 +117,21 @@ def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPa
     house.member.backend.propose([expire_session(0, holder.session_id, attach, house.replica.term)])
     house.replica.commit()
     assert list(house.member.tree.kept) == [b"/lock/kept-x__lock__0000000000"]
-    monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms)
-    house.clock.advance(housekeeping.DELAYS_LOOK_S)
-    house.clock.advance(DELAY_MS / 1000 - 0.001)
-    assert house.replica.collected == []
-    monkeypatch.setattr(type(house.member.availability), "ends_sessions", True)  # it leads now, and knows since when
-    house.clock.advance(housekeeping.DELAYS_LOOK_S)
-    house.replica.commit()
-    assert not house.member.tree.kept
+
+
+def test_a_delay_ends_while_writes_are_stopped_and_its_command_does_not_pile_up(monkeypatch):
+    house = House()
+    monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
+    keep_a_lock(house)
+    own = OwnProposals(bytes)
+    throttle = Throttle(own, flow_of, weight_of, 1 << 20, 1 << 20)
+    throttle.tick(0, is_limited=True)
+    monkeypatch.setattr(house.replica, "propose", lambda commands: throttle.add(commands) or True)
+    for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_LOOK_S)):
+        house.clock.advance(housekeeping.DELAYS_LOOK_S)
+        house.replica.collected += own.take()
+        house.replica.commit()
+    assert (throttle.count, house.member.tree.kept) == (0, {})
 
 
 def wait_until_it_is_kept(client: KazooClient) -> None:

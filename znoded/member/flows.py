@@ -21,13 +21,16 @@ _MANY_OPERATIONS = frozenset({Op.MULTI & 0xFF, TXN & 0xFF})
 
 
 def flow_of(command: bytes) -> Flow | None:
-    """A flow is one attach of one session; the servers' own commands are another. Expiries never wait."""
+    """A flow is one attach of one session; the servers' own commands are another.
+
+    Expiries and sweeps never wait. There is one for each session or znode, but a sweep is repeated until it is applied.
+    """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == SET_ROSTER:
         return Flow(b"roster", is_write=False)
     if op == LEGACY_TXN:
         return _OWN_FLOW  # ZooKeeper has ordered these, whichever sessions they answer
-    if op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE:
+    if op == Op.DELETE_CONTAINER or (op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE):
         return None
     return Flow(command[FLOW_KEY], is_write=op not in _SESSION_OPS)
 
