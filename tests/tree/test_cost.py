@@ -480,7 +480,8 @@ def test_it_finds_a_walk_that_is_repeated(monkeypatch, module, threshold, case, 
 
 def test_a_txn_reads_its_acl_once_for_all_the_parents_that_it_creates(house, client):
     def work(name, depth, entries):
-        long = tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(entries))
+        first = name[1]  # so that each is new to the tree
+        long = tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(first, first + entries))
         op = TxnOp(Kind.CREATE, name * depth, b"", long, 0, -1, None, True)
         steps = work_of(partial(client.send, TXN, TxnRequest(0, (), (op,), ()).encode()))
         assert house.acl(name) == house.acl(name * depth) == long

@@ -88,11 +88,13 @@ def test_an_acl_may_not_grow_above_the_limit_by_who_is_asking() -> None:
         fix_acl((Acl(1, b"auth", b""),), identities, TreeOptions(acl_entries=3))
 
 
-def test_a_large_acl_is_not_held_for_other_znodes() -> None:
+def test_an_acl_is_held_only_while_a_znode_has_it() -> None:
     tree = Tree()
-    small, large = (Acl(1, b"ip", b"192.0.2.1"),), (Acl(1, b"digest", b"u:" + b"h" * 2000),)
-    assert tree.interned(small) is tree.interned((Acl(1, b"ip", b"192.0.2.1"),))
-    assert tree.interned(large) is not tree.interned((Acl(1, b"digest", b"u:" + b"h" * 2000),))
+    first, second = ((Acl(1, b"digest", b"u:" + b"h" * 2000),) for _ in range(2))
+    tree.replace_acl(b"/", first)
+    assert tree.stored_acl(second) is first
+    tree.replace_acl(b"/", None)
+    assert tree.stored_acl(second) is second
 
 
 @pytest.mark.parametrize("tail", [b'"', b",", b"\\"])

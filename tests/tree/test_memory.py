@@ -95,6 +95,18 @@ def own_acl(n, entries):
     return (*OPEN, *(Acl(Perm.READ, b"digest", b"%d:%d" % (n, each)) for each in range(entries)))
 
 
+def test_at_the_limit_a_znode_may_change_its_acl_unless_that_adds_one_to_the_tree():
+    house = at_level()
+    client = house.session()
+    for path, n in (b"/a", 1), (b"/b", 1), (b"/c", 2):
+        client.create(path, acl=own_acl(n, 1))
+    leave_room(house, 0)
+    assert client.set_acl(b"/a", own_acl(3, 1)) == FULL
+    assert client.set_acl(b"/a", own_acl(2, 1)).aversion == 1
+    assert client.set_acl(b"/b", own_acl(3, 1)).aversion == 1
+    assert house.tree.overhead_bytes == memory.measure_overhead(house.tree)
+
+
 def copy(data):
     return bytes(bytearray(data))
 
@@ -114,6 +126,8 @@ SHAPES = {
     "long parents": lambda client, n: (client.create(LONG + b"%d" % n), client.create(LONG + b"%d/c" % n)),
     "short ACLs": lambda client, n: emptied_parent(client, b"/%d" % n, acl=own_acl(n, 1)),
     "long ACLs": lambda client, n: client.create(b"/%d" % n, acl=own_acl(n, 10)),
+    "one long ACL": lambda client, n: client.create(b"/%d" % n, acl=own_acl(0, 4)),
+    "ACLs in pairs": lambda client, n: client.create(b"/%d" % n, acl=own_acl(n % 683, 1)),
 }
 
 

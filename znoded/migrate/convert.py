@@ -26,6 +26,7 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import Session, as_long, split_id
+from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.tables import mark_all_dirty
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
@@ -49,7 +50,9 @@ def to_tree(state: ZooKeeperState) -> Tree:
         tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), attach=0)
     for member, number in sorted(map(split_id, (*state.sessions, *state.ended_sessions.values()))):
         tree.session_numbers[member] = number
-    tree.nodes, tree.acls = state.nodes, state.acls
+    tree.nodes, tree.acls, tree.shared_acls = state.nodes, state.acls, SharedAcls()
+    for path, acl in tree.acls.items():
+        tree.acls[path] = tree.shared_acls.add(acl)
     tree.children = {parent: paths for parent, paths in state.children.items() if paths}
     tree.children_bytes = {parent: names_bytes(parent, paths) for parent, paths in tree.children.items()}
     for path, node in tree.nodes.items():

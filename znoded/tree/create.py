@@ -141,7 +141,7 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
     added_bytes, acl_bytes = len(path) + len(data) + STAT_BYTES, keyspace.acl_bytes(acl)
-    overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(path, acl)
+    overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(tree, path, acl)
     if not keyspace.fits(tree, added_bytes + acl_bytes, overhead_bytes):  # which is faster
         keyspace.check(tree, added_bytes + acl_bytes, overhead_bytes)
     if concerns_tenants:

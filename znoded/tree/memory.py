@@ -27,6 +27,8 @@ NO_LIMIT = (1 << 63) - 1
 ZNODE_BYTES = 400
 PARENT_BYTES = 400
 ACL_BYTES = 144
+#: These count once for all znodes that have equal ACLs.
+DISTINCT_ACL_BYTES = 176
 ACL_ENTRY_BYTES = 176
 #: With more entries an ACL also keeps an index and its encoded form (`acl.LongAcl`): this, and twice its size.
 UNINDEXED_ACL_ENTRIES = 4
@@ -44,12 +46,17 @@ def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
     return ZNODE_BYTES + len(path) + (0 if parent in tree.children else PARENT_BYTES + len(parent))
 
 
-def acl_overhead(path: bytes, acl: Acls | None) -> int:
-    """What a znode's ACL adds, as if no other znode shared it. None is the open one."""
+def acl_overhead(tree: Tree, path: bytes, acl: Acls | None, *, has_it: bool = False) -> int:
+    """What an ACL would add to a znode, or adds to one that `has_it`. None is the open one."""
     if acl is None:
         return 0
+    is_shared = tree.shared_acls.znodes_with(acl) > has_it
+    return ACL_BYTES + len(path) + (0 if is_shared else _distinct_acl_bytes(acl))
+
+
+def _distinct_acl_bytes(acl: Acls) -> int:
     index_bytes = ACL_INDEX_BYTES + 2 * size_bytes(acl) if len(acl) > UNINDEXED_ACL_ENTRIES else 0
-    return ACL_BYTES + len(path) + ACL_ENTRY_BYTES * len(acl) + index_bytes
+    return DISTINCT_ACL_BYTES + ACL_ENTRY_BYTES * len(acl) + index_bytes
 
 
 def measure_overhead(tree: Tree) -> int:
@@ -58,7 +65,8 @@ def measure_overhead(tree: Tree) -> int:
     return (
         (ZNODE_BYTES * (len(nodes) - 1) + sum(map(len, nodes)) - len(b"/"))
         + (PARENT_BYTES * len(parents) + sum(map(len, parents)))
-        + sum(map(acl_overhead, acls, acls.values()))
+        + (ACL_BYTES * len(acls) + sum(map(len, acls)))
+        + sum(map(_distinct_acl_bytes, set(acls.values())))
     )
 
 

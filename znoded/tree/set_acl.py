@@ -35,7 +35,8 @@ def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, recor
     if request.version not in (-1, aversion_of(node)):
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))
-    keyspace.check(tree, added_bytes, memory.acl_overhead(path, acl) - memory.acl_overhead(path, tree.acls.get(path)))
+    freed_bytes = memory.acl_overhead(tree, path, tree.acls.get(path), has_it=True)
+    keyspace.check(tree, added_bytes, memory.acl_overhead(tree, path, acl) - freed_bytes)
     check_overhead(tree, path, 0, added_bytes, 0)
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)

@@ -31,6 +31,7 @@ from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
 from znoded.tree.paths import names_bytes
 from znoded.tree.sessions import Session
+from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.tenants.state import Tenants
 from znoded.tree.znode import NO_OWNER_BYTES, OWNER_SLICE, owner_of
 
@@ -223,10 +224,11 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]
     tree.nodes, tree.children, tree.children_bytes, tree.sessions = {}, {}, {}, {}
     tree.created, tree.acls, tree.kinds, tree.dirty = {}, {}, {}, Dirty()
+    tree.shared_acls = shared = SharedAcls()
     tree.indexes.clear()
     tree.nodes = dict(read_table(NODES))
     tree.created = {path: INT.unpack(value)[0] for path, value in read_table(CREATED)}
-    tree.acls = {path: tree.interned(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}
+    tree.acls = {path: shared.add(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}
     if kinds := dict(read_table(KINDS)):  # by the keys of `nodes`, which spares a copy of each path
         tree.kinds = {path: LONG.unpack(kinds[path])[0] for path in filter(kinds.__contains__, tree.nodes)}
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}

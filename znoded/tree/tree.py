@@ -29,8 +29,6 @@ from znoded.tree.acl import (
     Identity,
     allowed,
     fix_acl,
-    indexed,
-    size_bytes,
 )
 from znoded.tree.commands import (
     ATTACH,
@@ -67,6 +65,7 @@ from znoded.tree.refusal import Refused
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
+from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.sweep import delete_container
 from znoded.tree.tenants.state import Tenants, is_policy_path
 from znoded.tree.tenants.writes import check_frozen
@@ -82,9 +81,6 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
-_INTERNED_ACLS = 4096
-#: Larger ACLs are rare, and a table full of them would take gigabytes.
-_INTERNED_ACL_BYTES = 1024
 # Looked up once: every command comes by that takes no fast path.
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
@@ -110,6 +106,7 @@ class Tree:
         self.created: dict[bytes, int] = {}
         #: Path -> its ACL; no entry for the open one.
         self.acls: dict[bytes, Acls] = {}
+        self.shared_acls = SharedAcls()
         #: Path -> 0 for a container, the time to live in ms for a TTL node; no entry for others.
         self.kinds: dict[bytes, int] = {}
         #: Path -> the limits of the quota on it.
@@ -172,7 +169,6 @@ class Tree:
         #: What a multi under way has to put back if it fails.
         self.undo: Undo | None = None
         self._identities = IdentityCache()
-        self._interned_acls: dict[Acls, Acls] = {}
         self._make_reserved_nodes()
 
     def _make_reserved_nodes(self) -> None:
@@ -188,7 +184,7 @@ class Tree:
             if children:
                 self.children[path] = dict.fromkeys(children)
                 self.children_bytes[path] = names_bytes(path, children)
-        self.acls[CONFIG] = _READ_ONLY_ACL
+        self.acls[CONFIG] = self.shared_acls.add(_READ_ONLY_ACL)
         self.dirty.nodes.update(self.nodes)
         self.dirty.put_acl(CONFIG, _READ_ONLY_ACL)
         self.keyspace_bytes = keyspace.measure(self)
@@ -323,16 +319,7 @@ class Tree:
 
     def stored_acl(self, acl: Acls) -> Acls | None:
         """What is kept of an ACL: nothing of the open one, and one copy of each other."""
-        return None if acl == OPEN_ACL else self.interned(acl)
-
-    def interned(self, acl: Acls) -> Acls:
-        """The one copy of an ACL, unless it is large."""
-        acl = indexed(acl)
-        if size_bytes(acl) > _INTERNED_ACL_BYTES:
-            return acl
-        if len(self._interned_acls) >= _INTERNED_ACLS:
-            self._interned_acls.clear()
-        return self._interned_acls.setdefault(acl, acl)
+        return None if acl == OPEN_ACL else self.shared_acls.find(acl)
 
     # ---- small changes of the state, which the operations are made of
 
@@ -350,9 +337,12 @@ class Tree:
         """Store a znode's ACL. None is the open one, or that the znode is gone."""
         before = self.acls.pop(path, None)
         added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(before)
-        self.overhead_bytes += memory.acl_overhead(path, acl) - memory.acl_overhead(path, before)
+        if before is not None:
+            self.overhead_bytes -= memory.acl_overhead(self, path, before, has_it=True)
+            self.shared_acls.remove(before)
         if acl is not None:
-            self.acls[path] = acl
+            self.overhead_bytes += memory.acl_overhead(self, path, acl)
+            self.acls[path] = acl = self.shared_acls.add(acl)
         self.keyspace_bytes += added_bytes
         self.dirty.put_acl(path, acl)
         if self.indexes.credit:

@@ -204,7 +204,9 @@ def _load(tree: Tree, step: Step) -> None:
         items[path] = item
     if placement.loaded + len(items) > placement.total:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    overhead_bytes = sum(memory.ZNODE_BYTES + len(path) + memory.acl_overhead(path, items[path].acl) for path in items)
+    overhead_bytes = sum(
+        memory.ZNODE_BYTES + len(path) + memory.acl_overhead(tree, path, items[path].acl) for path in items
+    )
     keyspace.check(tree, sum(item.keyspace_bytes for item in items.values()), overhead_bytes)
     for path, item in items.items():
         tree.pulse()

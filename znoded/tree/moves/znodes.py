@@ -42,7 +42,7 @@ def load(tree: Tree, item: Item) -> None:
     tree.replace(path, node)
     tree.link(path, parent_of(path), NO_OWNER)
     if acl is not None:
-        tree.replace_acl(path, tree.interned(acl))
+        tree.replace_acl(path, acl)
     if created is not None:
         tree.replace_created(path, created)
     if kind is not None:
