@@ -72,6 +72,15 @@ groups:
         annotations:
           summary: "Commit latency p99 at {{ $labels.instance }} is above 25 ms"
           runbook_url: docs/runbooks.md#slow-commits
+      # It goes off and on while checkpoints are slow, so this asks for more than half of the time.
+      - alert: ZnodedBackpressure
+        expr: max by (job) (avg_over_time(znoded_backpressure[5m])) > 0.5
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes are slowed down or stopped because a checkpoint is behind"
+          runbook_url: docs/runbooks.md#backpressure
       - alert: ZnodedFollowerLag
         expr: znoded_follower_lag_entries > 1000
         for: 1m
@@ -107,13 +116,16 @@ groups:
         annotations:
           summary: "The tree takes {{ $value | humanizePercentage }} of limits.keyspace_bytes"
           runbook_url: docs/runbooks.md#keyspace-filling
+      # Each server's own memory, and the cluster's limit, which stays while the voter that sets it is down.
       - alert: ZnodedMemoryFilling
-        expr: znoded_memory_used_bytes / (znoded_memory_room_bytes > 0) > 0.8
+        expr: >-
+          znoded_memory_used_bytes / (znoded_memory_room_bytes > 0) > 0.8
+          or max by (job) (znoded_tree_memory_bytes / (znoded_tree_memory_limit_bytes > 0)) > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The tree takes {{ $value | humanizePercentage }} of the memory that {{ $labels.instance }} has for it"
+          summary: "The tree takes {{ $value | humanizePercentage }} of the memory that {{ or $labels.instance \"the smallest voter\" }} has for it"
           runbook_url: docs/runbooks.md#memory-filling
       - alert: ZnodedQuotaExceeded
         expr: max by (job) (znoded_quotas_exceeded{role!="proxy"}) > 0

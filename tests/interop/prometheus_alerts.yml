@@ -169,6 +169,28 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedSlowCommits", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
             value: 1
+  - name: ZnodedBackpressure
+    interval: 1m
+    input_series:
+      - series: 'znoded_backpressure{job="burst", instance="a"}'
+        values: '0x4 1 1 0x6'
+      - series: 'znoded_backpressure{job="bad", instance="a"}'
+        values: '0x4 1x8'
+      - series: 'znoded_backpressure{job="bad", instance="b"}'
+        values: '0x4 1x8'
+      - series: 'znoded_backpressure{job="mostly", instance="a"}'
+        values: '0x4 1 1 1 0 1 1 1 0 1'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedBackpressure", alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedBackpressure", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedBackpressure", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedBackpressure", alertstate="firing", severity="warning", job="mostly"}'
+            value: 1
   - name: ZnodedFollowerLag
     interval: 1m
     input_series:
@@ -266,6 +288,18 @@ tests:
         values: '9x9'
       - series: 'znoded_memory_room_bytes{job="znoded", instance="unlimited"}'
         values: '0x9'
+      - series: 'znoded_tree_memory_bytes{job="good", instance="a"}'
+        values: '79x9'
+      - series: 'znoded_tree_memory_limit_bytes{job="good", instance="a"}'
+        values: '100x9'
+      - series: 'znoded_tree_memory_bytes{job="small-voter-down", instance="a"}'
+        values: '81x9'
+      - series: 'znoded_tree_memory_limit_bytes{job="small-voter-down", instance="a"}'
+        values: '100x9'
+      - series: 'znoded_tree_memory_bytes{job="unlimited", instance="a"}'
+        values: '9x9'
+      - series: 'znoded_tree_memory_limit_bytes{job="unlimited", instance="a"}'
+        values: '0x9'
     promql_expr_test:
       - expr: ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing"}
         eval_time: 4m
@@ -274,6 +308,8 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing", severity="warning", job="znoded", instance="bad"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedMemoryFilling", alertstate="firing", severity="warning", job="small-voter-down"}'
             value: 1
   - name: ZnodedQuotaExceeded
     interval: 1m
