@@ -15,7 +15,7 @@ FULL_BUFFERS_AT_BYTES = 2048 * MIB
 BUFFER_BYTES_LEAST = MIB
 #: The keys that size a buffer, by the attribute of their table.
 _BUFFERS = {
-    "limits": ("outstanding_bytes", "api_unread_bytes"),
+    "limits": ("outstanding_bytes", "multi_read_bytes", "unread_bytes", "api_unread_bytes"),
     "log": ("checkpoint_bytes",),
     "cell": ("log_tail_bytes",),
     "proxy": ("backlog_bytes",),

@@ -56,6 +56,7 @@ from znoded.server.session_reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.server.unconnected import UnconnectedSessions
+from znoded.server.unread_output import UnreadOutput
 from znoded.status.clients import Clients
 from znoded.status.four_letter_words import Words
 from znoded.status.server_status import ServerStatus
@@ -158,7 +159,8 @@ class FrontEnd(Generic[BackendT]):
             reactor, lambda: state.monotonic_ms(), backend, role.confirm_reports, self.sessions, self.admission
         )
         self.flusher = flusher = Flusher(self.tree, self.stats)
-        self.queue = RequestQueue(state, leases, reactor)
+        unread = UnreadOutput(state, limiter, reactor)
+        self.queue = RequestQueue(state, leases, unread, reactor)
         self.expiry_log = ExpiryLog(reactor, backend, self.tree)
         self.alarms = Alarms(reactor, backend, self.tree)
         self.feed: Feed = Feed(
@@ -238,6 +240,7 @@ class FrontEnd(Generic[BackendT]):
             availability,
             limiter,
             flusher,
+            unread,
             self.expiry_log,
             self.handshake,
             self.pipeline,

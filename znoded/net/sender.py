@@ -43,6 +43,12 @@ class Sender:
         """
         raise NotImplementedError
 
+    @property
+    def position(self) -> tuple[int, int]:
+        """While it is blocked, this changes whenever the socket takes more."""
+        tcp = getattr(self._transport, "transport", self._transport)
+        return (tcp.offset, len(tcp.dataBuffer)) if isinstance(tcp, TcpConnection) else (0, 0)
+
     def follow(self) -> None:
         """Something was written past this sender: what it sends comes behind that."""
 

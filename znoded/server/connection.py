@@ -117,6 +117,14 @@ class RequestHandler(typing.Protocol):
     def answer_waiting(self, connection: ClientConnection) -> None: ...
 
 
+class UnreadAccount(typing.Protocol):
+    """What a connection uses of `UnreadOutput`."""
+
+    def add(self, connection: ClientConnection, size_bytes: int) -> None: ...
+
+    def remove(self, connection: ClientConnection) -> None: ...
+
+
 class Host(typing.Protocol):
     """What a connection uses of the server that accepted it."""
 
@@ -137,6 +145,9 @@ class Host(typing.Protocol):
 
     @property
     def pipeline(self) -> RequestHandler: ...
+
+    @property
+    def unread(self) -> UnreadAccount: ...
 
     def monotonic_ms(self) -> int: ...
 
@@ -252,6 +263,7 @@ class ClientConnection(Protocol):
         self.out.clear()
         self.out_bytes = 0
         self._sender.let_go()
+        self.server.unread.remove(self)
         self.server.connection_lost(self)
 
     @property
@@ -435,6 +447,7 @@ class ClientConnection(Protocol):
 
     def _resume(self) -> None:
         """The peer has taken all that was queued."""
+        self.server.unread.remove(self)
         if self.state is ENDED:
             return
         self._reading_until_ms = self.server.monotonic_ms() + (self.live.timeout_ms if self.live else 0)
@@ -457,15 +470,20 @@ class ClientConnection(Protocol):
         if sender.blocked:
             self._check_output_limit()  # only of who has had a chance to read: not of what fills the socket just now
             return False
+        data = b""
         while self.out_bytes > OUTPUT_SLICE_BYTES and not sender.blocked:
-            sender.send(self._take_slice())
+            sender.send(data := self._take_slice())
         if out and not sender.blocked and self.state is not ENDED:
             data = b"".join(out)
             out.clear()
             self.out_bytes = 0
             sender.send(data)
         self._burst_bytes = self.out_bytes
-        return not sender.blocked
+        if not sender.blocked:
+            return True
+        # Of what stays in `out`, only replies count: events are shared between connections.
+        self.server.unread.add(self, len(data) + min(self.out_bytes, self.waiting_bytes))
+        return False
 
     @staticmethod
     def flush_small(connections: Iterable[ClientConnection]) -> None:
@@ -509,6 +527,11 @@ class ClientConnection(Protocol):
     def is_blocked(self) -> bool:
         """Whether the peer has not read what was sent before."""
         return self._sender.blocked
+
+    @property
+    def send_position(self) -> object:
+        """While it is blocked, this changes when its client reads."""
+        return self._sender.position
 
     def put(self, frame: bytes) -> None:
         """Queue a frame for the next flush."""

@@ -14,6 +14,7 @@ from znoded.server.handshake import Handshake
 from znoded.server.limiter import Limiter
 from znoded.server.pipeline import Pipeline
 from znoded.server.state import ServerState
+from znoded.server.unread_output import UnreadOutput
 
 
 class Connections:
@@ -25,6 +26,7 @@ class Connections:
         availability: Availability,
         limiter: Limiter,
         flusher: Flusher,
+        unread: UnreadOutput,
         expiry_log: ExpiryLog,
         handshake: Handshake,
         pipeline: Pipeline,
@@ -41,6 +43,7 @@ class Connections:
         self.stats = state.stats
         self.admission = state.admission
         self.flusher = flusher
+        self.unread = unread
         self.pipeline = pipeline
         self.serve_read = serve_read
         self.serve_polled = serve_polled

@@ -74,6 +74,8 @@ LARGE_READS = ops_with(Trait.LARGE)
 #: Those of them that are made entry by entry.
 LISTS = LARGE_READS - NODE_READS
 MAY_BE_LONG = WAITS_ALONE | LISTS
+#: The same while there is no room for large replies.
+MAY_WAIT = MAY_BE_LONG | LARGE_READS
 #: A connection with more to be served than this does not wait in the same lane as those with little.
 BULK_BYTES = 2048
 #: About so many reads of all connections may queue behind writes, to be answered while a batch is applied.
@@ -116,6 +118,7 @@ class Pipeline:
         self._flusher = flusher
         self._queue = queue
         self._scheduler = queue.scheduler
+        self._unread = queue.unread
         self._leases = leases
         self._gate = gate
         self._handshake = handshake
@@ -202,6 +205,7 @@ class Pipeline:
                 head_prefix = lane_op = None
                 may_stall = False
                 is_late = clock() >= ends_s
+                may_wait = MAY_WAIT if self._unread.is_full else MAY_BE_LONG
                 end = len(data)
                 while end - position >= 12:
                     length, xid, op = unpack(data, position)
@@ -209,7 +213,7 @@ class Pipeline:
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
                         break
                     # What is not confirmed yet goes to the gate first, or it would wait twice.
-                    if (is_late or op in MAY_BE_LONG or (pending and op in GATED)) and (
+                    if (is_late or op in may_wait or (pending and op in GATED)) and (
                         op not in gated or (connection.is_serializable and op != SYNC)
                     ):
                         if pending and self._waits_for_writes(connection, op, data, position, frame_end):
@@ -360,7 +364,7 @@ class Pipeline:
             return None  # it is part of an HTTP request, which has had its turn
         has_turn = turn is not None and not start
         if op in WAITS_ALONE or self._cost_of(connection, op, data, start, end) > LONG_COST:
-            must_wait = is_late or self._scheduler.is_waiting(op)
+            must_wait = is_late or self._scheduler.is_waiting(op) or self._unread.is_full
             return op if must_wait and not (has_turn and turn == op) else None
         if has_turn or not is_late:
             return None

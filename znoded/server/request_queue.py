@@ -6,6 +6,8 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import partial
 
+from znoded.jute.op_traits import Trait, ops_with
+from znoded.jute.ops import Op
 from znoded.net.reactor_types import Reactor
 from znoded.net.scheduler import scheduler_of
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
@@ -13,9 +15,12 @@ from znoded.server.held import HeldPings
 from znoded.server.leases import Leases
 from znoded.server.session_reports import report_interval_ms
 from znoded.server.state import ServerState
+from znoded.server.unread_output import UnreadOutput
 
 #: Between two looks for pings, at most.
 LOOK_S = 0.25
+#: Long requests wait in the lane of their op. These also wait for room for their replies.
+LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}
 
 #: As `Pipeline.serve`.
 Serve = Callable[[Received, bool, float, Hashable], None]
@@ -32,8 +37,9 @@ class _Queued:
 class RequestQueue:
     """The part of the scheduler's queue that is connections of one front end."""
 
-    def __init__(self, state: ServerState, leases: Leases, reactor: Reactor) -> None:
+    def __init__(self, state: ServerState, leases: Leases, unread: UnreadOutput, reactor: Reactor) -> None:
         self.scheduler = scheduler_of(reactor)
+        self.unread = unread
         self._state = state
         self._leases = leases
         self._reactor = reactor
@@ -55,6 +61,16 @@ class RequestQueue:
         self._look_later()
 
     def _release(self, serve: Serve, lane: Hashable, connection: ClientConnection, since_s: float) -> None:
+        if lane not in LARGE_REPLIES:
+            self._serve(serve, lane, connection, since_s)
+        elif self.unread.is_full and connection.state is OPEN:
+            again = partial(self._release, serve, lane, connection, since_s)
+            self.unread.wait(partial(self.scheduler.defer, again, lane))
+        else:
+            self._serve(serve, lane, connection, since_s)
+            self.unread.wake_next()
+
+    def _serve(self, serve: Serve, lane: Hashable, connection: ClientConnection, since_s: float) -> None:
         confirmed_bytes = self._queued.pop(connection).pings.mark
         connection.is_queued = False
         if connection.state is not OPEN:
