@@ -143,6 +143,18 @@ def test_a_directory_in_use_is_neither_overwritten_nor_copied(
     assert server.serves()
 
 
+def test_the_damaged_file_of_a_backup_directory_is_named_not_its_copy(
+    server: ServerProcess, tmp_path: Path, capsys: Captured
+) -> None:
+    source = shutil.move(post_backup(server), tmp_path / "backup")
+    damaged = Path(source, "state", "data.mdb")
+    damaged.write_bytes(bytes(damaged.stat().st_size))
+    assert restore(source, tmp_path / "new") == 1
+    error = capsys.readouterr().err
+    assert f"{damaged} is damaged" in error
+    assert str(tmp_path / "new") not in error
+
+
 def test_no_member_starts_on_a_killed_restore_and_it_can_be_repeated(archive: Path, tmp_path: Path) -> None:
     with new_seed(str(tmp_path / "first"), Origin.RESTORE) as seed:
         Path(seed, "state", "data.mdb").write_text("half")

@@ -13,7 +13,7 @@ from znoded.cli.backup_source import BackupSource, is_data_directory, open_archi
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.volume import contents_of
-from znoded.zab_raft.errors import DirectoryError, StorageError
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.archive import ArchiveDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
@@ -77,16 +77,23 @@ def _from_directory(path: str, data_dir: str, member: int | None) -> str:
         for name in names:
             files.copy(os.path.join(path, name), os.path.join(seed, name), advance)
         files.sync_directory(os.path.join(seed, "log"))
-        probe(os.path.join(seed, "state"))
-        with closing(Checkpoint(os.path.join(seed, "state"))) as store:
-            store.source().close()  # which verifies it
-            log = Recovery(os.path.join(seed, "log"), store.index, store.term)
-        if has_log and log.empty:
-            raise DirectoryError(f"its log is missing; {USE_ANOTHER}")
-        log.read()
-        if not log.last_index:
-            raise DirectoryError(f"it holds no data; {USE_ANOTHER}")
+        try:
+            _verify(seed, has_log)
+        except (CheckpointDamaged, LogDamaged) as error:  # the copy is about to be deleted, so name the original
+            raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(path, ""))) from error
     return path
+
+
+def _verify(seed: str, has_log: bool) -> None:
+    probe(os.path.join(seed, "state"))
+    with closing(Checkpoint(os.path.join(seed, "state"))) as store:
+        store.source().close()  # which verifies it
+        log = Recovery(os.path.join(seed, "log"), store.index, store.term)
+    if has_log and log.empty:
+        raise DirectoryError(f"its log is missing; {USE_ANOTHER}")
+    log.read()
+    if not log.last_index:
+        raise DirectoryError(f"it holds no data; {USE_ANOTHER}")
 
 
 def _keep_members_out(path: str, held: ExitStack) -> None:
