@@ -6,6 +6,7 @@ B3  a follower whose checkpoints fail does not slow down a quorum that does with
 from __future__ import annotations
 
 import itertools
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +16,7 @@ from tests.simulation.connected import IdleHolder
 from tests.simulation.scenarios import Scenario, Script, run_scenario
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation, require
+from znoded.zab_raft.replica import event_log
 from znoded.zab_raft.replica.backpressure import Backpressure
 from znoded.zab_raft.replica.throttle import Throttle
 
@@ -115,6 +117,20 @@ def test_a_follower_at_its_limit_takes_entries_when_the_quorum_needs_it(play):
         other.end()
         new_holder(run, 7)
         assert leader.replica.has_backpressure
+
+    play(steps)
+
+
+def test_the_leader_and_the_follower_log_that_the_follower_is_behind(play, monkeypatch):
+    monkeypatch.setattr(event_log, "log", Mock())
+
+    def steps(run, catch_up, flood, _leader, other, sick):
+        other.end()
+        catch_up.fail(sick)
+        flood(5.0)
+        events = [call.kwargs for call in event_log.log.emit.call_args_list]
+        named = [each["where"] for each in events if each.get("event") == "backpressure_on"]
+        assert named[:2] == [f"member {sick.number}"] * 2
 
     play(steps)
 

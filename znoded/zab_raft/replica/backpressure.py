@@ -140,10 +140,15 @@ class Backpressure:
         if self._own_rate < UNLIMITED and (is_retry_due or not self._checkpointer.is_stuck):
             self._checkpointer.begin()
 
+    def _voters_behind(self) -> list[int]:
+        node = self._node
+        rates = {raft_id: rate for raft_id, (rate, _) in self._reports.items()} | {node.id: self._own_rate}
+        return [each for each in node.configuration.deciders if rates.get(each, UNLIMITED) < UNLIMITED]
+
     def _log_changes(self, backlog_bytes: int) -> None:
         is_limited, is_refusing = self.is_limited, self.refuses_entries
         if is_limited != self._was_limited:
-            self._events.backpressure(is_limited, backlog_bytes, self._limit_bytes)
+            self._events.backpressure(is_limited, self._voters_behind())
         if is_refusing and not self._was_refusing:
             self._events.backlog_full(backlog_bytes)
         self._was_limited, self._was_refusing = is_limited, is_refusing

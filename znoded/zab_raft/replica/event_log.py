@@ -119,16 +119,16 @@ class EventLog:
 
     # ---- backpressure
 
-    def backpressure(self, is_on: bool, backlog_bytes: int, limit_bytes: int) -> None:
-        """Writes are slowed down from now on, or no longer."""
+    def backpressure(self, is_on: bool, behind: list[int]) -> None:
+        """Writes are slowed down from now on, or no longer. `behind` has the raft ids of the voters known to be so."""
         if not is_on:
             self._backpressure.info("the checkpoint has caught up: writes are at full speed", event="backpressure_off")
             return
-        text = (
-            "slowing writes down: the checkpoint is behind, at the leader or at a member that the quorum needs. "
-            "The log after this member's checkpoint has {backlog_bytes} of at most {limit_bytes} bytes"
-        )
-        self._backpressure.warn(text, event="backpressure_on", backlog_bytes=backlog_bytes, limit_bytes=limit_bytes)
+        members = [] if self._standalone else sorted(map(self._number_of, behind))
+        where = ", ".join(f"member {each}" for each in members)
+        where = where or ("this server" if self._standalone else "a member that the quorum needs")
+        text = "slowing writes down: the checkpoint is behind at {where}. Check the disk there"
+        self._backpressure.warn(text, event="backpressure_on", where=where, members=members)
 
     def backlog_full(self, backlog_bytes: int) -> None:
         """This follower begins to lag."""
