@@ -34,7 +34,11 @@ def test_the_smallest_voter_limits_all_while_it_is_down_and_until_it_has_more(tm
         wait_until(lambda: limit_at(client) == ROOM_BYTES)
         client.create("/a", VALUE)
         client.create("/b", VALUE)
-        assert b"memory 1.6 MB of 2.1 MB (76%)" in Znoded(cell[0].address)("status").raw
+        shown = Znoded(cell[0].address)("status").out
+        assert "memory 1.6 MB of 2.1 MB (76%) at member 3" in shown
+        assert "memory:" not in shown
+        assert "backpressure" not in shown
+        client.create("/small", bytes(200_000))
         cell[2].kill()
         for member in cell[0], cell[1]:
             member.kill()
@@ -43,6 +47,8 @@ def test_the_smallest_voter_limits_all_while_it_is_down_and_until_it_has_more(tm
         client.start(60)
         with pytest.raises(QuotaExceededError):
             client.retry(client.create, "/c", VALUE)
+        assert "memory: the tree takes 86% of what member 3 has for it" in Znoded(cell[0].address)("status").out
+        wait_until(lambda: f"member 3, the voter with the least memory, has {ROOM_BYTES} bytes" in cell[0].log())
         client.set("/a", VALUE)
         client.delete("/b")
         client.create("/c", VALUE)

@@ -12,6 +12,7 @@ from tests.cli.tree_commands import ANN, ONLY_ANN, TreeCommands
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded import __version__
+from znoded.cli import cluster_view
 from znoded.cli.dump_format import BadDump, parse_dump
 from znoded.cli.zk_client import Connection
 from znoded.testing.certificates import make_certificates
@@ -93,6 +94,20 @@ def test_a_standalone_server_has_a_status_and_refuses_a_drill(server):
     assert Znoded(server.address).json("status")["members"][0]["role"] == "standalone"
     assert "no redundancy" in znoded.fails("drill", "--data-dir", server.data_dir)
     assert "needs --probe" in znoded.fails("drill", "--interval", 5)
+
+
+def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
+    znoded, figures_of = Znoded(server.address), cluster_view.figures_of
+    assert znoded.json("status")["backpressure"] is False
+
+    def behind(*arguments):
+        figures, changed = figures_of(*arguments), {"backpressure": "1", "log_backlog_bytes": "100000000"}
+        assert changed.keys() <= figures.keys()
+        return figures | changed
+
+    monkeypatch.setattr(cluster_view, "figures_of", behind)
+    assert f"a checkpoint is behind at {server.address} (100.0 MB of 134.2 MB)" in znoded.ok("status")
+    assert znoded.json("status")["backpressure"] is True
 
 
 def test_status_shows_the_release_of_znoded(server):

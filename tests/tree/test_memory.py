@@ -81,7 +81,9 @@ def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():
     house.tree = loaded(house.tree.take_changes())
     house.apply(memory.command(1, 1, {}))  # a late one of the former leader
     assert client.create(b"/a") == FULL
+    assert memory.smallest_voter(house.tree) == 2
     house.apply(memory.command(1, 2, {}))
+    assert memory.smallest_voter(house.tree) == -1
     assert client.create(b"/a") == b"/a"
     assert tables.meta_of(house.tree)[b"voter_memory"] is None
 

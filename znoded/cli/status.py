@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 
 import click
@@ -51,6 +51,9 @@ HEADINGS = (
 )
 PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
 CELL_HEADINGS = ("CELL", "UPSTREAM", "CLIENTS", "TENANTS", "ZNODES", "HEALTH")
+#: From this share of its memory limit on, the tree gets a warning.
+NEARLY_FULL = 0.8
+_MEMORY = ("tree_memory_bytes", "tree_memory_limit_bytes", "tree_memory_limit_member")
 _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
 
 
@@ -77,7 +80,8 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
-    memory = {key: source.count(key) for key in ("tree_memory_bytes", "tree_memory_limit_bytes")}
+    memory = {key: source.count(key) for key in _MEMORY}
+    has_backpressure = any(member.count("backpressure") for member in view.members)
     if as_json:
         head = {
             "healthy": is_healthy,
@@ -85,6 +89,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             "term": view.term,
             "failures_tolerated": view.failures_tolerated,
             "divergence_alarms": alarms,
+            "backpressure": has_backpressure,
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
@@ -93,26 +98,62 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     if cells:
         _print_cells(view.members[0], cells, is_healthy)
     else:
-        _print_cluster(view, is_healthy, totals, {"keyspace": [*sizes.values()], "memory": [*memory.values()]})
+        _print_cluster(view, is_healthy, totals, _sizes(source))
     if proxies:
         _print_proxies(proxies)
     for each in view.members:
         if each.warning:
             print_wrapped(f"this proxy: {each.warning}", "yellow")
+    if warning := _memory_warning(source):
+        print_wrapped(warning, "yellow")
+    if has_backpressure:
+        print_wrapped(_backpressure_warning(view), "yellow")
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
     return int(not is_healthy)
 
 
-def _print_cluster(
-    view: ClusterView, is_healthy: bool, totals: dict[str, int | None], sizes: dict[str, list[int | None]]
-) -> None:
+def _sizes(source: MemberView) -> Iterator[str]:
+    for name, key, setter in (("keyspace", "keyspace", ""), ("memory", "tree_memory", _smallest_voter(source))):
+        size, limit = source.count(f"{key}_bytes"), source.count(f"{key}_limit_bytes")
+        if size is not None and limit:
+            yield f"{name} {decimal(size)} of {decimal(limit)} ({size / limit:.0%})" + (setter and f" at {setter}")
+        elif size is not None:
+            yield f"{name} {decimal(size)}"
+
+
+def _smallest_voter(source: MemberView) -> str:
+    """Empty if there is no other server to tell it from."""
+    number = source.count("tree_memory_limit_member")
+    return "" if number is None or source.mode == "standalone" else f"member {number}"
+
+
+def _memory_warning(source: MemberView) -> str:
+    size, limit = source.count("tree_memory_bytes"), source.count("tree_memory_limit_bytes")
+    if not size or not limit or size < NEARLY_FULL * limit:
+        return ""
+    return (
+        f"memory: the tree takes {size / limit:.0%} of what {_smallest_voter(source) or 'the server'} has for it, "
+        "and writes that do not fit are refused; delete znodes, or add memory there"
+    )
+
+
+def _backpressure_warning(view: ClusterView) -> str:
+    """Members slow writes down from half of their limit on."""
+    behind = ", ".join(
+        f"{member.name} ({decimal(backlog)} of {decimal(limit)})"
+        for member in view.members
+        if (backlog := member.count("log_backlog_bytes"))
+        and (limit := member.count("log_backlog_limit_bytes"))
+        and 2 * backlog >= limit
+    )
+    return "backpressure: writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")
+
+
+def _print_cluster(view: ClusterView, is_healthy: bool, totals: dict[str, int | None], sizes: Iterable[str]) -> None:
     print_wrapped(_headline(view, is_healthy), "green" if is_healthy else "red")
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
-    for name, (size, limit) in sizes.items():
-        if size is not None:
-            facts.append(f"{name} {decimal(size)}" + (f" of {decimal(limit)} ({size / limit:.0%})" if limit else ""))
-    print_wrapped(", ".join(facts))
+    print_wrapped(", ".join([*facts, *sizes]))
     first = int(is_terminal() and all(member.number is None for member in view.members))
     print_fitted(HEADINGS[first:], (_row(member)[first:] for member in view.members))
     _print_reasons((member.name, member.problem or member.note) for member in view.members)

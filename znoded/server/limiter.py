@@ -11,6 +11,7 @@ from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection, State
 from znoded.server.state import ServerState
+from znoded.tree import memory
 
 log = Logger()
 
@@ -116,7 +117,13 @@ class Limiter:
         refusals = tree.refusals + Counter(keyspace_bytes=tree.keyspace_refusals)
         for limit, count in refusals.items():
             if count > self.hits[limit]:
-                self.hit(limit, "a client", "writes are refused", count - self.hits[limit])
+                effect = "writes are refused"
+                if limit == "memory_bytes" and tree.voter_memory:
+                    effect += (
+                        f": member {memory.smallest_voter(tree)}, the voter with the least memory, "
+                        f"has {tree.memory_limit_bytes} bytes for the tree"
+                    )
+                self.hit(limit, "a client", effect, count - self.hits[limit])
 
     def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None:
         """Close a connection that broke a rule, or met the limit with this key."""

@@ -128,6 +128,7 @@ class TreeMetrics:
         limit_bytes = tree.memory_limit_bytes if tree.voter_memory else 0
         yield gauge("tree_memory_bytes", memory.estimate(tree), "bytes", "Estimated memory of the tree", PARENT)
         yield gauge("tree_memory_limit_bytes", limit_bytes, "bytes", "What the smallest voter has for it", PARENT)
+        yield gauge("tree_memory_limit_member", memory.smallest_voter(tree), "", "That voter; -1 for none", PARENT)
         yield gauge("feature_level", int(tree.level), "", "The feature level of the cluster", PARENT)
         yield gauge("history_bytes", tree.history.size_bytes, "bytes", "Size of the history", PARENT)
         yield gauge("history_oldest_revision", tree.history.oldest, "revision", "The oldest that can be read", PARENT)

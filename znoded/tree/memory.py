@@ -41,6 +41,11 @@ def estimate(tree: Tree) -> int:
     return tree.keyspace_bytes + tree.overhead_bytes
 
 
+def smallest_voter(tree: Tree) -> int:
+    """The number of the member that sets the limit, the lowest among equals; -1 without a limit."""
+    return next((number for number, size in tree.voter_memory.items() if size == tree.memory_limit_bytes), -1)
+
+
 def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
     """What a znode that is not among its parent's children adds when it is put there."""
     return ZNODE_BYTES + len(path) + (0 if parent in tree.children else PARENT_BYTES + len(parent))
