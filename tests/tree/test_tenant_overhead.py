@@ -7,6 +7,7 @@ from tests.tree.test_tenants import FULL, POLICY, onboard, text, usage
 from tests.tree.world import check, create, delete
 from znoded.feature_level import Level
 from znoded.jute.records import Acl
+from znoded.tree import memory
 from znoded.tree.tenants.state import MIN_OVERHEAD_BYTES, SETTING_BYTES
 
 KEYSPACE_BYTES = 4 << 20
@@ -80,3 +81,39 @@ def test_there_is_no_limit_while_a_member_of_an_older_release_may_apply_the_log(
     root = tenant(house, max_znodes=10)
     house.tree.level = Level.TENANT_MOVES
     assert FULL not in [WAYS["names"](root, b"%d" % number) for number in range(5)]
+
+
+def test_paths_of_one_scope_get_the_same_verdicts(house):
+    onboard(house, roles={"reader": ["sasl:ann"]})
+    tenants = house.tree.tenants
+    tenants.hidden.add(b"gone")
+    paths = b"/t/a", b"/t/b", b"/gone/a", b"/gone/b", b"/a", b"/b", POLICY, DELAY, b"/zookeeper/config"
+    scopes = {tenants.scope(path) for path in paths}
+    assert len(scopes) == 6
+    for identities in (), ((b"sasl", b"ann"),):
+        assert len({(tenants.scope(path), tenants.allows(1, path, identities)) for path in paths}) == len(scopes)
+
+
+SMALL_WAYS = {
+    "short names": lambda root, name: root.create(b"/t/" + name),
+    "distinct ACLs": lambda root, name: root.create(b"/t/" + name, acl=many_entries(name, 5)),
+    "long ACLs": lambda root, name: root.create(b"/t/" + name, acl=many_entries(name, 900)),
+}
+
+
+def many_entries(name, count):
+    return tuple(Acl(31, b"digest", b"%s:%d" % (name, n)) for n in range(count))
+
+
+@pytest.mark.parametrize("way", WAYS | SMALL_WAYS)
+def test_a_tenant_leaves_memory_for_the_others(house, way):
+    root = tenant(house, max_bytes=1000)
+    set_limit(house, 1 << 30)
+    house.tree.level = Level.HEALING
+    assert house.apply(memory.command(1, house.tree.term, {1: 3 << 20})) == (0, b"")
+    write = (WAYS | SMALL_WAYS)[way]
+    assert write(root, b"first") != FULL
+    assert FULL in (write(root, b"%d" % number) for number in range(10_000))
+    assert root.create(b"/neighbour", BULK) == b"/neighbour"
+    assert house.apply(memory.command(1, house.tree.term, {1: 9 << 20})) == (0, b"")
+    assert write(root, b"again") != FULL

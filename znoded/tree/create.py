@@ -145,7 +145,7 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     if not keyspace.fits(tree, added_bytes + acl_bytes, overhead_bytes):  # which is faster
         keyspace.check(tree, added_bytes + acl_bytes, overhead_bytes)
     if concerns_tenants:
-        tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes)
+        tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes, overhead_bytes)
         tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
 
     zxid = tree.zxid

@@ -36,8 +36,9 @@ def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, recor
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))
     freed_bytes = memory.acl_overhead(tree, path, tree.acls.get(path), has_it=True)
-    keyspace.check(tree, added_bytes, memory.acl_overhead(tree, path, acl) - freed_bytes)
-    check_overhead(tree, path, 0, added_bytes, 0)
+    overhead_bytes = memory.acl_overhead(tree, path, acl) - freed_bytes
+    keyspace.check(tree, added_bytes, overhead_bytes)
+    check_overhead(tree, path, 0, added_bytes, 0, overhead_bytes)
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)
     acl_before = kept_acl(tree.acls.get(path))

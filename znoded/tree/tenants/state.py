@@ -111,6 +111,16 @@ class Tenants:
             return self.grants(tenant, perm, path, identities)
         return name != b"zookeeper" or self._allows_reserved(perm, path, identities)
 
+    def scope(self, path: bytes) -> Roles | bytes | None:
+        """`allows` gives the same verdicts for all paths that have the same scope."""
+        name = path[1:].partition(b"/")[0]
+        if name == b"zookeeper":
+            return path
+        if name in self.hidden:
+            return name
+        tenant = self.by_name.get(name)
+        return None if tenant is None else tenant.policy.roles_at(path)
+
     def grants(self, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
         """`allows`, for a path of this tenant."""
         if tenant.name in self.hidden:

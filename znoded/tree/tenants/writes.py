@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
+from znoded.tree import memory
 from znoded.tree.acl import DELETE, READ, SUPER, WRITE, Identities
 from znoded.tree.moves.state import tenant_of
 from znoded.tree.refusal import Refused
@@ -48,20 +49,32 @@ def check(
             _check_policy(tree, identities, name_in(path), value)
 
 
-def check_overhead(tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int) -> None:
-    """Refuse what would let a tenant fill the cluster with bytes that `max_bytes` does not count."""
-    if tenant := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes):
+def check_overhead(
+    tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
+) -> None:
+    """Refuse what would let a tenant fill the cluster with bytes that `max_bytes` does not count.
+
+    `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
+    """
+    if tenant := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
         tenant.quota_refusals += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
 
-def overdrawn(tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int) -> Tenant | None:
+def overdrawn(
+    tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
+) -> Tenant | None:
     """The tenant for whose sake `check_overhead` refuses, if it does."""
     tenant = tree.tenants.charged_for(path) if tree.tenants is not None and tree.level >= Level.SAFETY else None
     if tenant is None or (limit_bytes := tenant.overhead_limit(tree.keyspace_limit_bytes)) is None:
         return None
     added_bytes = overhead_bytes(path, added_nodes, added_acl_bytes)
-    is_full = added_bytes > 0 and tenant.overhead_bytes + added_bytes > limit_bytes
+    total_bytes = tenant.overhead_bytes + added_bytes
+    is_full = added_bytes > 0 and total_bytes > limit_bytes
+    if added_bytes > 0 or added_memory_bytes > 0:
+        # A byte of overhead takes from one to dozens of bytes of memory, so no fixed share of it would leave room.
+        free_bytes = tree.memory_limit_bytes - memory.estimate(tree) - added_bytes - added_memory_bytes
+        is_full = is_full or total_bytes > free_bytes
     return tenant if is_full or (value_bytes > SETTING_BYTES and is_setting(path)) else None
 
 
