@@ -56,6 +56,15 @@ class TableAgainstModel(RuleBasedStateMachine):
 
     @rule(event_type=st.sampled_from(list(EventType)), path=PATHS)
     def fire(self, event_type: EventType, path: bytes) -> None:
+        assert sorted(self.watches.fire(event_type, path)) == self.fire_in_model(event_type, path)
+
+    @rule(events=st.lists(st.tuples(st.sampled_from(list(EventType)), PATHS), max_size=12))
+    def fire_groups(self, events: list[tuple[EventType, bytes]]) -> None:
+        lasting = {}
+        for event in events:
+            assert sorted(set().union(*self.watches.fire_groups(*event, lasting))) == self.fire_in_model(*event)
+
+    def fire_in_model(self, event_type: EventType, path: bytes) -> list[str]:
         on_path = {entry for entry in self.model if entry[1] == path}
         above = {entry for entry in self.model if entry[0] == "recursive" and is_below(path, entry[1])}
         met_in_data = {entry for entry in on_path if entry[0] in IN_DATA_TABLE} | above
@@ -66,9 +75,8 @@ class TableAgainstModel(RuleBasedStateMachine):
             met = met_in_data | met_in_children
         else:
             met = met_in_data
-        told = self.watches.fire(event_type, path)
-        assert sorted(told) == sorted({entry[2] for entry in met})
         self.model -= {entry for entry in met if entry[0] in ("data", "children")}
+        return sorted({entry[2] for entry in met})
 
     @invariant()
     def counts_agree(self) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.ops import Op, Perm
+from znoded.jute.ops import Op
 from znoded.net.wall_clock import wall_ms
 from znoded.server.auditor import Auditor
 from znoded.server.availability import Availability
@@ -20,15 +20,14 @@ from znoded.server.connection import OPEN, ClientConnection
 from znoded.server.expiry_log import ExpiryLog
 from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
+from znoded.server.notifications import Bundle, bundles, readers
 from znoded.server.pipeline import Pipeline
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
 from znoded.server.state import ServerState
-from znoded.tree.acl import Acls, allowed
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs
 from znoded.tree.migration.phases import Listener
 from znoded.tree.moves.commands import INTERNAL_OPS as MOVE_OPS
-from znoded.tree.pulse import paced
 from znoded.tree.tree import Applied
 
 SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
@@ -41,6 +40,8 @@ CROWD_WATCHERS = 8
 #: So many are in no cache of the processor. They are notified in the order in which they connected, which is about the
 #: order of their objects and sockets in memory.
 SORTED_WATCHERS = 4096
+#: A create or delete has so many. More events of one command are queued in bundles.
+FEW_EVENTS = 2
 
 
 class Delivery:
@@ -168,17 +169,20 @@ class Delivery:
         No other follows the last one of a batch, to be sent with it: a crowd gets that one at once.
         """
         state = self._state
-        pulse = state.tree.pulse
+        if len(state.tree.events) > FEW_EVENTS:
+            for bundle in bundles(state.tree, state.watches, zxid):
+                self._queue_bundle(bundle)
+            return
         frame = b""
         told: list[ClientConnection] = []  # of `frame`, which is queued once it is known whether another follows
-        for event_type, path, acl in paced(state.tree.events, pulse):
+        for event_type, path, acl in state.tree.events:
             if watchers := state.watches.fire(event_type, path):
-                pulse()
+                state.tree.pulse()
                 self._queue(frame, told)
                 frame = notification_frame(zxid, event_type, path)
-                told = watchers if acl is None else _readers(watchers, acl)
-                if state.tree.tenants is not None:
-                    told = [each for each in told if state.tree.roles_let_read(path, each.identities)]
+                told = watchers
+                if acl is not None or state.tree.tenants is not None:
+                    told = readers(state.tree, watchers, path, acl)
                 if len(told) >= SORTED_WATCHERS:
                     told.sort(key=attrgetter("accepted_ms"))
                 self._notified += len(told)
@@ -194,6 +198,19 @@ class Delivery:
             watcher.notify(frame)
             if not watcher.touched:
                 self._flusher.flush_later(watcher)
+
+    def _queue_bundle(self, bundle: Bundle) -> None:
+        """`notify` takes the last piece, counts it as one packet and checks the output limit."""
+        *pieces, last = bundle.pieces
+        size_bytes, packets = sum(map(len, pieces)), bundle.events - 1
+        watchers = [watcher for watcher in bundle.watchers if not watcher.has_ended]
+        for watcher in watchers:
+            watcher.out += pieces
+            watcher.out_bytes += size_bytes
+            watcher.stats.packets_sent += packets
+        self._state.stats.packets_sent += packets * len(watchers)
+        self._notified += bundle.events * len(watchers)
+        self._queue(last, watchers)
 
     def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
         """Whether this was about a session, and not about znodes."""
@@ -237,10 +254,3 @@ class Delivery:
                 xid, _, _ = connection.pending.popleft()
                 connection.put(reply_frame(xid, state.zxid, error))
             connection.finish()
-
-
-def _readers(watchers: list[ClientConnection], acl: Acls) -> list[ClientConnection]:
-    """Those that may read a node with this ACL. It can be long, and most watchers are alike."""
-    distinct = {watcher.identities for watcher in watchers}
-    may_read = {identities for identities in distinct if allowed(acl, Perm.READ, identities)}
-    return [watcher for watcher in watchers if watcher.identities in may_read]

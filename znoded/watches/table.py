@@ -41,6 +41,8 @@ _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 #: Path to its one watcher, bare, or to a dict of its several watchers. A dict is never a watcher itself, for it is not
 #: hashable; and it keeps the order in which they came, so that a run can be repeated.
 _Table = dict[bytes, Any]
+#: By way and path, the watchers that are left after an event.
+Lasting = dict[tuple[int, bytes], tuple[W, ...]]
 
 
 class Watches(Generic[W]):
@@ -176,6 +178,30 @@ class Watches(Generic[W]):
             # Whoever was told as a watcher of the data is not told again as a watcher of the children.
             told |= self._meet(_CHILDREN, path)
         return list(told)
+
+    def fire_groups(self, event_type: int, path: bytes, lasting: Lasting[W]) -> list[tuple[W, ...]]:
+        """`fire` for one of many events, with no work for each persistent watcher. The groups may overlap.
+
+        `lasting` starts empty, and is valid until a watch is added or removed. Events that meet the same persistent
+        watches get the same tuple from it.
+        """
+        met = []
+        if event_type != _CHILDREN_CHANGED:
+            met = [(_RECURSIVE, self._recursive, above) for above in self._recursive_paths.at_or_above(path)]
+            if path in self._data:
+                met.append((_DATA, self._data, path))
+        if event_type in (_CHILDREN_CHANGED, _DELETED) and path in self._children:
+            met.append((_CHILDREN, self._children, path))
+        groups = []
+        for way, table, watched in met:
+            group = lasting.get((way, watched))
+            if group is None:
+                first = () if way == _RECURSIVE else tuple(self._meet(way, watched))
+                group = lasting[way, watched] = tuple(_watchers(table, watched))
+                if len(first) > len(group):
+                    group = first
+            groups.append(group)
+        return groups
 
     def _meet(self, one_shot: int, path: bytes) -> dict[W, None]:
         """The watchers of `path` in the table of this one-shot way, which is used up: who watches by no other leaves.

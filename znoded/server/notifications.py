@@ -1,0 +1,94 @@
+"""Who gets the events of a command. The work for many events grows with events plus watchers, not with their product.
+
+The events are taken a block at a time. A set of a block's events is an integer with one bit for each. Watchers with
+the same set share one bundle of frames.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import compress
+from typing import NamedTuple
+
+from znoded.server.connection import ClientConnection
+from znoded.server.replies import notification_frame
+from znoded.tree.acl import Acls
+from znoded.tree.pulse import paced
+from znoded.tree.tree import Tree
+from znoded.watches.table import Lasting, Watches
+
+#: A block ends when it reaches either.
+BLOCK_EVENTS = 1024
+BLOCK_BYTES = 64 * 1024
+_POINTER_BYTES = 8
+_DIGITS_TO_FLAGS = bytes.maketrans(b"01", b"\0\1")
+
+
+class Bundle(NamedTuple):
+    """`pieces` hold the frames of so many events, in order, for each of `watchers`."""
+
+    pieces: list[bytes]
+    events: int
+    watchers: list[ClientConnection]
+
+
+@dataclass(slots=True)
+class _Audience:
+    """A group of watchers, and those of its events that need the same rights as the one at `path`."""
+
+    watchers: Sequence[ClientConnection]
+    path: bytes
+    acl: Acls | None
+    events: int = 0
+
+
+def readers(tree: Tree, watchers: Sequence[ClientConnection], path: bytes, acl: Acls | None) -> list[ClientConnection]:
+    """Those that may read a node with this ACL. It can be long, and most watchers are alike."""
+    distinct = {watcher.identities for watcher in watchers}
+    may_read = {identities for identities in distinct if tree.may_read(path, acl, identities)}
+    return [watcher for watcher in watchers if watcher.identities in may_read]
+
+
+def bundles(tree: Tree, watches: Watches[ClientConnection], zxid: int) -> Iterator[Bundle]:
+    """Fire `tree.events`. The bundles of one watcher come in the order of their events."""
+    lasting: Lasting[ClientConnection] = {}
+    audiences: dict[Hashable, _Audience] = {}
+    frames: list[bytes] = []
+    size_bytes = 0
+    for event_type, path, acl in paced(tree.events, tree.pulse):
+        groups = watches.fire_groups(event_type, path, lasting)
+        if not groups:
+            continue
+        scope = None if tree.tenants is None else tree.tenants.scope(path)
+        for group in groups:
+            key = id(group), acl, scope  # the audience keeps the group alive
+            if key not in audiences:
+                audiences[key] = _Audience(group, path, acl)
+            audiences[key].events |= 1 << len(frames)
+        frames.append(notification_frame(zxid, event_type, path))
+        size_bytes += len(frames[-1])
+        if len(frames) == BLOCK_EVENTS or size_bytes >= BLOCK_BYTES:
+            yield from _bundles_of_block(tree, frames, audiences)
+            audiences, frames, size_bytes = {}, [], 0
+    yield from _bundles_of_block(tree, frames, audiences)
+
+
+def _bundles_of_block(tree: Tree, frames: list[bytes], audiences: dict[Hashable, _Audience]) -> Iterator[Bundle]:
+    events_of: dict[ClientConnection, int] = {}
+    for audience in audiences.values():
+        tree.pulse()
+        told = audience.watchers
+        if audience.acl is not None or tree.tenants is not None:
+            told = readers(tree, told, audience.path, audience.acl)
+        for watcher in told:
+            events_of[watcher] = events_of.get(watcher, 0) | audience.events
+    watchers_of: dict[int, list[ClientConnection]] = {}
+    for watcher, events in events_of.items():
+        watchers_of.setdefault(events, []).append(watcher)
+    for events, watchers in watchers_of.items():
+        tree.pulse()
+        chosen = list(compress(frames, f"{events:b}".encode().translate(_DIGITS_TO_FLAGS)[::-1]))
+        # A joined copy for a few watchers would take more memory than their references to the frames.
+        is_smaller = sum(map(len, chosen)) <= _POINTER_BYTES * len(chosen) * len(watchers)
+        yield Bundle([b"".join(chosen)] if is_smaller else chosen, len(chosen), watchers)
