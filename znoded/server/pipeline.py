@@ -48,6 +48,7 @@ REQUEST_HEADER_BYTES = 8
 #: The least that a read of one path has: the header, the length of the path, the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
 EXISTS = int(Op.EXISTS)
+GET_DATA = int(Op.GET_DATA)
 PING = int(Op.PING)
 SYNC = int(Op.SYNC)
 NODE_READS = ops_with(Trait.NODE_READ)
@@ -201,7 +202,7 @@ class Pipeline:
                 pending = connection.pending
                 # Without the required login nothing takes a fast path, and `_answer` refuses it.
                 writes, node_reads = (connection.writes, NODE_READS) if connection.is_logged_in else (NOTHING, NOTHING)
-                position = requests = answered = made_bytes = 0
+                position = requests = answered = made_bytes = all_writes = 0
                 head_prefix = lane_op = None
                 may_stall = False
                 is_late = clock() >= ends_s
@@ -216,11 +217,23 @@ class Pipeline:
                     if (is_late or op in may_wait or (pending and op in GATED)) and (
                         op not in gated or (connection.is_serializable and op != SYNC)
                     ):
-                        if pending and self._waits_for_writes(connection, op, data, position, frame_end):
-                            connection.waits_for_writes = True
-                            break
-                        lane = self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn)
-                        if lane is not None:
+                        if op == GET_DATA:  # what it costs, in small reads
+                            cost = 1 + len(nodes.get(data[position + 16 : frame_end - 1], b"")) // DATA_BYTES_PER_READ
+                        else:
+                            cost = self._cost_of(connection, op, data, position, frame_end)
+                        if pending and (op in WAITS_ALONE or (op in GATED and op not in connection.writes)):
+                            # No budget can defer a read that queues behind writes. Of `READS_BEHIND_WRITES`, each
+                            # connection has the share that it has of the outstanding writes.
+                            all_writes = all_writes or self._backend.outstanding
+                            own_writes = connection.sequence - connection.answered_sequence or 1
+                            reads = len(pending) - own_writes + 1
+                            if reads * cost * all_writes > READS_BEHIND_WRITES * own_writes or op in WAITS_ALONE:
+                                connection.waits_for_writes = True
+                                break
+                        is_long = cost > LONG_COST or op in WAITS_ALONE
+                        if (is_late or is_long) and (
+                            lane := self._lane_to_wait_in(connection, op, is_long, position, end, is_late, turn)
+                        ) is not None:
                             self._queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
                             position, may_stall = end, True
                             break
@@ -357,37 +370,23 @@ class Pipeline:
         self._scheduler.spent(ends_s)
 
     def _lane_to_wait_in(
-        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
+        self, connection: ClientConnection, op: int, is_long: bool, start: int, end: int, is_late: bool, turn: Hashable
     ) -> Hashable:
-        """None if the request in `data[start:end]` is served now. A long one also waits for those of its kind."""
+        """None if the first of the requests from `start` to `end` is served now. A long one also waits for its kind."""
         if connection.is_own:
             return None  # it is part of an HTTP request, which has had its turn
         has_turn = turn is not None and not start
-        if op in WAITS_ALONE or self._cost_of(connection, op, data, start, end) > LONG_COST:
+        if is_long:
             must_wait = is_late or self._scheduler.is_waiting(op) or self._unread.is_full
             return op if must_wait and not (has_turn and turn == op) else None
-        if has_turn or not is_late:
+        if has_turn:
             return None
-        return "bulk" if len(data) - start > BULK_BYTES else "small"
-
-    def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
-        """Whether a request must not queue behind its session's writes, where no budget could defer it.
-
-        Of `READS_BEHIND_WRITES`, each connection has the share that it has of the outstanding writes.
-        """
-        if op not in GATED or op in WAITS_ALONE or op in connection.writes:
-            return op in WAITS_ALONE
-        own_writes = max(connection.sequence - connection.answered_sequence, 1)
-        reads = len(connection.waiting()) - own_writes + 1
-        cost = reads * self._cost_of(connection, op, data, start, end)
-        return cost * self._backend.outstanding > READS_BEHIND_WRITES * own_writes
+        return "bulk" if end - start > BULK_BYTES else "small"
 
     def _cost_of(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> int:
-        """About how many small reads take as long as the request in `data[start:end]`."""
+        """About how many small reads take as long as the request in `data[start:end]`, which is no getData."""
         if op in LISTS:
             return 1 + self._answer_bytes(connection, op, data[start + 12 : end]) // LIST_BYTES_PER_READ
-        if op in LARGE_READS:
-            return 1 + len(self._tree.nodes.get(data[start + 16 : end - 1], b"")) // DATA_BYTES_PER_READ
         return 1
 
     def _try_watch(self, connection: ClientConnection, path: bytes) -> bool:
