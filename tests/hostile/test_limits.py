@@ -10,9 +10,8 @@ from tests.jute.factory import acl, frame, i4, i8, multi, request, string, strin
 from tests.server.harness import Client, House, create, exists, get_data, ping, set_data
 from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import LINES_IN_ALL, LINES_PER_ADDRESS, PERIOD_S, ClientLog
-from znoded.server import delivery
 from znoded.server.metrics import TreeMetrics
-from znoded.tree.acl import allowed
+from znoded.tree.tree import Tree
 
 QUOTA_EXCEEDED = -125
 
@@ -238,7 +237,8 @@ def test_a_long_acl_is_looked_at_once_for_watchers_that_are_alike(monkeypatch: p
         watcher.send(request(1, Op.ADD_WATCH, string(b"/n"), i4(0)))
         watcher.replies()
     looked: list[object] = []
-    monkeypatch.setattr(delivery, "allowed", lambda *of: looked.append(of) or allowed(*of))
+    may_read = Tree.may_read
+    monkeypatch.setattr(Tree, "may_read", lambda *of: looked.append(of) or may_read(*of))
     committed(owner, set_data(2, b"/n"))
     assert [watcher.replies() for watcher in friends] == [[(-1, 3)]] * 5
     assert [watcher.replies() for watcher in strangers] == [[]] * 5
