@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from tests.jute.factory import request
 from tests.simulation import calls
+from tests.simulation.busy import is_busy
 from tests.simulation.calls import READS, Call, WatchKind
 from tests.simulation.line import Line
 from tests.simulation.reference import NOT_ADMITTED
@@ -298,12 +299,14 @@ class Client:
         self._answered(call)
 
     def _next_answered(self, xid: int) -> Call:
-        """The oldest request; only a ping may overtake, and only what a tenant's rate holds back."""
+        """The oldest request; only a ping may overtake, and only what a tenant's rate or a busy server holds back."""
         call = self._pending[0]
         if xid == PING_XID != call.xid:
             ahead = list(takewhile(lambda each: each.xid != PING_XID, self._pending))
             if len(ahead) < len(self._pending) and any(map(self._tenant.may_delay, ahead)):
                 self.simulation.reached["request delayed by a rate"] += 1
+                call = self._pending[len(ahead)]
+            elif len(ahead) < len(self._pending) and is_busy(self.simulation.seed):
                 call = self._pending[len(ahead)]
         self._pending.remove(call)
         return call
