@@ -45,4 +45,4 @@ def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) 
 def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, grace_s: Tenure(heard_s, 1.5 * timeout_s, grace_s))
     with pytest.raises(Violation, match="F2"):
-        locks.run_seeds(0, SEEDS)
+        locks.run_seeds(28, 60)  # about one seed in eight shows it, and the first that does ends the run
