@@ -129,7 +129,7 @@ def test_an_export_that_fails_says_that_the_cluster_is_frozen(run):
         patch("znoded.cli.migrate_run.next_step", return_value=Step(Action.EXPORT, "exporting")),
         patch("znoded.cli.migrate_run.take_step", return_value={"zxid": 9}),
         patch(
-            "znoded.cli.migrate_run.admin_client", return_value=MagicMock(**{"json.return_value": {"cluster": None}})
+            "znoded.cli.migrate_member.admin_client", return_value=MagicMock(**{"json.return_value": {"cluster": None}})
         ),
         patch.object(OldFiles, "import_export", side_effect=OSError(errno.ENOSPC, "No space left")),
     ):
@@ -147,7 +147,7 @@ def test_a_member_of_the_release_that_began_the_migration_is_not_taken_for_zooke
 @pytest.mark.parametrize(("caller", "owner", "user"), [(0, 54321, 54321), (0, 0, None), (1000, 54321, None)])
 def test_only_root_starts_the_member_as_another_user(tmp_path, caller, owner, user):
     with patch("os.geteuid", return_value=caller), patch("subprocess.Popen") as popen:
-        Process.of_member(tmp_path / "log", "", (owner, owner))
+        Process.of_member(tmp_path / "log", "", (owner, owner), None)
     assert [popen.call_args.kwargs.get(key) for key in ("user", "group", "extra_groups")] == [
         user,
         user,

@@ -82,7 +82,7 @@ def migrate() -> None:
     "--start-command",
     metavar="COMMAND",
     help="Makes your supervisor run: znoded serve --config $ZNODED_MEMBER_CONFIG. "
-    "Without it, this command stays in the foreground as the member.",
+    "Without it, the member outlives this command, but not a reboot; repeat the command with it later.",
 )
 @click.option("--dry-run", is_flag=True, help="Print the plan and the edits, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask before the first restart.")
@@ -124,7 +124,7 @@ def run(
 
     After a crash or an error, the same command goes on where it was.
     """
-    from znoded.cli.migrate_run import Options  # these load the server, which the other commands do not need
+    from znoded.cli.migrate_commands import Options  # these load the server, which the other commands do not need
     from znoded.cli.migrate_start import Choices, run_migration
 
     if not dry_run and (restart_command is None or stop_command is None):

@@ -1,26 +1,25 @@
-"""How `znoded migrate run` begins and ends: the plan, the dry run, the lock, and the member in the foreground."""
+"""How `znoded migrate run` begins and ends: the plan, the dry run, the lock, and staying in the foreground."""
 
 from __future__ import annotations
 
-import difflib
 import os
 import pwd
 import sys
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import BinaryIO
 
 import click
 
-from znoded.cli.migrate_run import POLL_S, Options, Progress, Run
+from znoded.cli.migrate_commands import POLL_S, Options, Progress
+from znoded.cli.migrate_run import Run
+from znoded.cli.migrate_text import plan_lines, undo_lines
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.cli.terminal import outliving_the_terminal
 from znoded.config import ConfigError
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.in_place.edits import LOOPBACK
-from znoded.migrate.in_place.old_files import ASIDE
-from znoded.migrate.in_place.plan import Plan, address_of, check_unedited, make_plan, work_dir_of
-from znoded.migrate.in_place.ports import FIRST_PORT, port_count
+from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, work_dir_of
+from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import check_syntax
 from znoded.migrate.in_place.steps import SERVING_MODES
@@ -53,7 +52,7 @@ def run_migration(zoo_cfg: str, choices: Choices, options: Options, is_dry: bool
         plan = stored or make_plan(zoo_cfg, choices.first_port or FIRST_PORT, *_paths(choices), _owner(choices.user))
         _check_choices(plan, choices)
         if is_dry or stored is None:
-            click.echo("\n".join(_undo_lines(plan, work_dir) if options.is_undo else _plan_lines(plan, options)))
+            click.echo("\n".join(undo_lines(plan, work_dir) if options.is_undo else plan_lines(plan, options)))
         if not is_dry:
             _check_options(options, work_dir)
         if stored is None:
@@ -75,29 +74,42 @@ def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
         raise MigrationError(f"{work_dir.path} is another user's; move it away, or run this as that user")
     if options.is_undo:
         work_dir.record(Mark.UNDO)
-    run, is_done = None, False
-    try:
+    with outliving_the_terminal(must_go_on=lambda: work_dir.has(Mark.AGREED)) as terminal:
         with _lock(work_dir, options):
             if (stored := work_dir.read_plan()) is None:
                 work_dir.write_plan(plan)
             run = Run(stored or plan, work_dir, options)
-            try:
-                run.drive()
-                is_done = True
-            except _ERRORS as error:
-                if not run.is_needed_as_member:
-                    raise
-                click.echo(_explained(error).message, err=True)
-                click.echo("Clients need this member: leave it running, and go on in another terminal.", err=True)
-        return run.stay_as_member() if run.is_needed_as_member else 0
-    except KeyboardInterrupt:
-        if is_done:
-            return 0
+            is_done = _drive(run, work_dir)
+            foreground = work_dir.lock("foreground") if run.is_needed_as_member else None
+        try:
+            if foreground is not None:
+                with foreground:
+                    run.member.wait_in_foreground(terminal)
+        except KeyboardInterrupt:
+            if not is_done:
+                raise
+    return 0
+
+
+def _drive(run: Run, work_dir: WorkDir) -> bool:
+    """False after an error, if this command has to stay."""
+    try:
+        run.drive()
+    except (KeyboardInterrupt, click.Abort):
         click.echo("interrupted: repeat the command to go on, or add --undo", err=True)
+        if run.member.is_detached:
+            click.echo(run.member.detached_text, err=True)
         raise click.Abort from None
-    finally:
-        if run is not None:
-            run.stop_own_member()
+    except _ERRORS as error:
+        if not work_dir.has(Mark.AGREED):  # nobody needs it, and the next run may find another configuration
+            run.member.stop_detached()
+        if run.member.is_child and run.is_needed_as_member:
+            click.echo(f"{_explained(error).message}\nClients need this member; go on in another terminal.", err=True)
+            return False
+        if run.member.is_detached:
+            raise MigrationError(f"{_explained(error).message}\n{run.member.detached_text}") from error
+        raise
+    return True
 
 
 def _lock(work_dir: WorkDir, options: Options) -> BinaryIO:
@@ -105,7 +117,10 @@ def _lock(work_dir: WorkDir, options: Options) -> BinaryIO:
     progress, deadline_s = Progress(), time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:
-            raise MigrationError("another znoded migrate run is at work with this zoo.cfg; end it first")
+            raise MigrationError(
+                "another znoded migrate run is at work with this zoo.cfg, perhaps without its terminal; wait for it, "
+                f"or end the process that has {work_dir.path}/run.lock open"
+            )
         progress.show("waiting for the other znoded migrate run on this machine")
         time.sleep(POLL_S)
     return lock
@@ -164,42 +179,3 @@ def _check_options(options: Options, work_dir: WorkDir) -> None:
             )
         if options.is_undo and not click.confirm("Restart the ZooKeeper servers, and hand the clients back to them?"):
             raise MigrationError("nothing was changed")
-
-
-# ---- the plan as text
-
-
-def _plan_lines(plan: Plan, options: Options) -> Iterator[str]:
-    ports, offer = plan.ports, plan.offer
-    clients = " and ".join(address_of(place, "*") for place in (offer.plain, offer.secure) if place)
-    start = f"run: {options.start_command}" if options.start_command else "start the member in the foreground"
-    last_port = plan.first_port + port_count(len(plan.servers)) - 1
-    yield f"server.{plan.server} of {len(plan.servers)} becomes member {plan.table['member']}"
-    yield f"  configuration:  {plan.config_path}"
-    yield f"  data:           {' and '.join(filter(None, (plan.data_dir, plan.log_dir)))}"
-    yield f"  clients:        {clients}"
-    yield f"  admin listener: {LOOPBACK}:{ports.admin}"
-    yield f"  other machines: {ports.rendezvous} and {ports.peer} (each has two of {plan.first_port}-{last_port})"
-    yield f"1. Meet the other machines, write the configuration, and {start}"
-    yield f"2. Follow ZooKeeper and verify{'' if options.is_confirmed else '; ask before going on'}"
-    yield f"3. In turn, the leader last: edit as below, and run: {options.restart_command or '--restart-command'}"
-    yield "4. Open the client ports at the member, and wait until ZooKeeper has rejoined"
-    yield f"5. Cut over, and run: {options.stop_command or '--stop-command'}"
-    yield f"6. Rename {plan.directories[0]}/myid to myid{ASIDE}, so that ZooKeeper cannot start"
-    for edit in plan.edits:
-        yield from _difference(edit.path, edit.before, edit.after)
-    yield from (f"note: {note}" for note in plan.notes)
-
-
-def _undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
-    yield "1. After a cutover: stop ZooKeeper, set its data aside, freeze the cluster, export it, start ZooKeeper"
-    yield "2. In turn, the leader last: make the edits below, close the member's client ports, restart ZooKeeper"
-    yield f"3. Stop the member, and rename {work_dir.path}"
-    for edit in plan.edits if work_dir.has(Mark.EDITING) else ():
-        yield from _difference(edit.path, edit.after, edit.before)
-
-
-def _difference(path: str, before: str, after: str) -> Iterator[str]:
-    """Without context, which may have passwords."""
-    for line in difflib.unified_diff(before.splitlines(), after.splitlines(), path, path, n=0, lineterm=""):
-        yield "".join(filter(str.isprintable, line))

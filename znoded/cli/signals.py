@@ -27,6 +27,11 @@ def interrupted_by_sigterm() -> Iterator[None]:
         _received.clear()
 
 
+def was_terminated() -> bool:
+    """Tells SIGTERM from Ctrl-C."""
+    return bool(_received)
+
+
 def raise_if_terminated() -> None:
     """For a loop that never ends: Python drops the exception of a signal that arrives during a finalizer."""
     if _received:

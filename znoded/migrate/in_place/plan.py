@@ -97,6 +97,19 @@ class Plan:
         return self.table.get("log", {}).get("dir")  # type: ignore[no-any-return]
 
     @property
+    def member_directories(self) -> list[str]:
+        return [self.data_dir, *filter(None, [self.log_dir])]
+
+    @property
+    def supervisor_needs(self) -> str:
+        """The end of a sentence about the member's unit."""
+        writable = " ".join(f'"{path}"' if " " in path else path for path in self.member_directories)
+        return (
+            f"has to run znoded serve --config {shlex.quote(self.config_path)}, and let it write to its directories "
+            f"(in a systemd unit with ProtectSystem: ReadWritePaths={writable})"
+        )
+
+    @property
     def ensemble_dir(self) -> Path:
         """Has the description of the ensemble that `[migrate]` names."""
         return Path(f"{self.config_path}.ensemble")
@@ -244,7 +257,7 @@ def _check_paths(plan: Plan) -> None:
     for path in (*(edit.path for edit in plan.edits), *plan.directories):
         if not os.access(path, os.W_OK):
             raise MigrationError(f"{path} is not writable; run this as its owner or as root")
-    for path in filter(None, (plan.data_dir, plan.log_dir)):
+    for path in plan.member_directories:
         if os.path.lexists(path) and (not os.path.isdir(path) or contents_of(path)):
             raise MigrationError(f"{path} is not an empty directory; the member needs a new one")
     if os.path.lexists(plan.config_path):

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import pwd
 import signal
 import subprocess
 import sys
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.work_dir import open_to_append
 
 CONFIG_VARIABLE = "ZNODED_MEMBER_CONFIG"
 SHELL = "/bin/sh"
 TAIL_BYTES = 2000
-_PR_SET_PDEATHSIG = 1
+LAST_LINES_S = 5.0
 #: The outer shell holds the lock as its standard input while the command runs. A daemon does not inherit it.
 _LOCKED = f'{SHELL} -c "$0" </dev/null; exit $?'
 
@@ -41,6 +43,40 @@ def _as_user(user: int, group: int) -> dict[str, Any]:
     return {"user": user, "group": group, "extra_groups": groups}
 
 
+def may_enter(directory: Path, owner: tuple[int, int]) -> bool:
+    """Whether a member that runs as `owner` reaches what is in the directory."""
+    test = [SHELL, "-c", 'cd "$0"', str(directory)]
+    return not subprocess.run(test, capture_output=True, check=False, **_as_user(*owner)).returncode
+
+
+def member_pid(data_dir: str, config_path: str) -> int | None:
+    """The process that has the data directory, if this one can see it. The directory's lock file outlasts it."""
+    with suppress(OSError, ValueError):
+        pid = int(read_bytes(lock := os.path.join(data_dir, "lock"), MAX_TEXT_BYTES))
+        arguments, name = arguments_of(pid), os.path.basename(config_path)
+        is_member = "serve" in arguments and any(each.endswith(name) for each in arguments)
+        if is_member and os.stat(lock).st_uid in (0, os.stat(f"/proc/{pid}").st_uid):  # root signals what it names
+            return pid
+    return None
+
+
+def arguments_of(pid: int) -> list[str]:
+    """Empty if it has ended."""
+    with suppress(OSError):
+        return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+    return []
+
+
+def ends_with_terminal(pid: int) -> bool:
+    """It was started by hand in a terminal, or by a run of version 0.4, which takes its member with it."""
+    with suppress(OSError):
+        _state, parent, _group, _session, terminal, *_ = (
+            Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+        )
+        return int(terminal) != 0 or ("migrate", "run") in pairwise(arguments_of(int(parent)))
+    return False
+
+
 class Process:
     """It has a session of its own, so that neither Ctrl-C nor a lost terminal ends it or a daemon that it starts."""
 
@@ -49,22 +85,24 @@ class Process:
         arguments: list[str],
         log_path: Path,
         config_path: str,
-        stdin: BinaryIO | None = None,
+        stdin: BinaryIO | None,
+        log_writer: subprocess.Popen[bytes] | None = None,
         **options: Any,
     ) -> None:
-        """Output goes to a file: a daemon would keep a pipe open. `options` are for `Popen`."""
-        self._log_path = log_path
+        """Output goes to the file, through `log_writer` if there is one. `options` are for `Popen`."""
+        self._log_path, self._log_writer = log_path, log_writer
         with open_to_append(log_path) as log:
             self._log_offset = log.tell()
             self._process = subprocess.Popen(
                 arguments,
                 stdin=stdin or subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
+                stdout=log_writer.stdin if log_writer else log,
+                stderr=subprocess.STDOUT,
                 env={**os.environ, CONFIG_VARIABLE: config_path},
                 start_new_session=True,
                 **options,
             )
+        self.pid = self._process.pid
 
     @classmethod
     def of_command(cls, command: str, log_path: Path, config_path: str, lock: BinaryIO | None = None) -> Process:
@@ -72,13 +110,19 @@ class Process:
         return cls([SHELL, "-c", _LOCKED, command], log_path, config_path, lock)
 
     @classmethod
-    def of_member(cls, log_path: Path, config_path: str, owner: tuple[int, int]) -> Process:
-        """Root starts it as `owner`. On Linux it is killed when this process is."""
-        prctl = getattr(ctypes.CDLL(None), "prctl", None)
-        arguments = [sys.executable, "-m", "znoded", "serve", "--config", config_path]
-        # This runs after the change of user, which would clear the signal.
-        before_exec = prctl and (lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL))
-        return cls(arguments, log_path, config_path, preexec_fn=before_exec, **_as_user(*owner))
+    def of_member(cls, log_path: Path, config_path: str, owner: tuple[int, int], lock: BinaryIO) -> Process:
+        """Root starts it as `owner`. It outlives this process, and `lock` stays locked until it ends."""
+        writer = subprocess.Popen(
+            [sys.executable, "-I", log_writer.__file__, log_path],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        assert writer.stdin is not None
+        with writer.stdin:
+            arguments = [sys.executable, "-m", "znoded", "serve", "--config", config_path]
+            return cls(arguments, log_path, config_path, lock, writer, **_as_user(*owner))
 
     def status(self) -> int | None:
         """None while it runs."""
@@ -93,6 +137,9 @@ class Process:
 
     def output(self) -> str:
         """The end of what it wrote, for a message."""
+        if self._log_writer and self.status() is not None:
+            with suppress(subprocess.TimeoutExpired):
+                self._log_writer.wait(LAST_LINES_S)
         with suppress(OSError), self._log_path.open("rb") as log:
             log.seek(max(self._log_offset, self._log_path.stat().st_size - TAIL_BYTES))
             lines = log.read(TAIL_BYTES).decode(errors="replace").splitlines()

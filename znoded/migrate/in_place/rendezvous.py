@@ -52,6 +52,8 @@ class Answer:
     mode: str
     #: Until then it needs the other members, whatever their own verdicts are.
     has_verified: bool
+    #: It is restarting its member, or about to.
+    claims_restart: bool
 
 
 def offer_of(fields: object) -> Offer:
@@ -107,5 +109,6 @@ def ask(host: str, port: int) -> Answer | None:
         connection.makefile("rb") as stream,
     ):
         answer = json.loads(stream.readline(MAX_LINE_BYTES))
-        return Answer(offer_of(answer["offer"]), str(answer["mode"]), bool(answer["has_verified"]))
+        claims_restart = "claims_restart" in answer and bool(answer["claims_restart"])  # version 0.4 never does
+        return Answer(offer_of(answer["offer"]), str(answer["mode"]), bool(answer["has_verified"]), claims_restart)
     return None

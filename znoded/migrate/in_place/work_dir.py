@@ -60,6 +60,11 @@ class WorkDir:
             return None
         return file
 
+    def is_locked(self, name: str) -> bool:
+        if (lock := self.lock(name)) is not None:
+            lock.close()
+        return lock is None
+
     def read_plan(self) -> Plan | None:
         """Raises MigrationError for a plan that cannot be used."""
         path = self.path / "plan.json"
