@@ -299,8 +299,8 @@ class Run:
         if not self._options.until(lambda: self._zookeeper()[0] is wanted):
             address = self._probe.private if wanted is Listens.PRIVATE else self._probe.public
             raise MigrationError(
-                f"ZooKeeper does not listen at {address} {self._options.after_timeout} of --restart-command, which has to "
-                f"start it from {self._plan.zoo_cfg}; see ZooKeeper's log{output}"
+                f"ZooKeeper does not listen at {address} {self._options.after_timeout} of --restart-command, which "
+                f"has to start it from {self._plan.zoo_cfg}; see ZooKeeper's log{output}"
             )
 
     def _stop_zookeeper(self, is_running: bool) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -20,6 +22,7 @@ from tests.server_process import ROOT
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
 from znoded.migrate.in_place.ports import port_count
+from znoded.migrate.in_place.processes import member_pid
 
 ZNODED = [sys.executable, "-m", "znoded"]
 SESSION_TIMEOUT_S = 30
@@ -49,6 +52,8 @@ class Machine:
         for process in filter(None, (*(run.process for run in self.runs), self.member)):
             process.kill()
             process.wait()
+        if pid := member_pid(str(self.work_dir / "data"), "znoded.toml"):  # one without a supervisor
+            os.kill(pid, signal.SIGKILL)
         for request in self._requests.iterdir():
             request.unlink()
 
@@ -112,10 +117,10 @@ class Run:
         return [re.sub(r"[0-9]", "", text) for text in texts]
 
     def has_succeeded(self):
-        """In the foreground it goes on as the member."""
+        """Without a supervisor it stays as long as the member."""
         status = self.process.poll()
         assert not status, self.output
-        return status == 0 or ("migrated:" in self.output and "the member runs until" in self.output)
+        return status == 0 or ("migrated:" in self.output and "until the member ends" in self.output)
 
 
 @dataclass

@@ -70,9 +70,8 @@ def arguments_of(pid: int) -> list[str]:
 def ends_with_terminal(pid: int) -> bool:
     """It was started by hand in a terminal, or by a run of version 0.4, which takes its member with it."""
     with suppress(OSError):
-        _state, parent, _group, _session, terminal, *_ = (
-            Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-        )
+        after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
+        _state, parent, _group, _session, terminal, *_ = after_name.split()
         return int(terminal) != 0 or ("migrate", "run") in pairwise(arguments_of(int(parent)))
     return False
 
