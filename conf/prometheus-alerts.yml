@@ -269,6 +269,14 @@ groups:
         annotations:
           summary: "The cluster is more than 1,000 txns behind ZooKeeper"
           runbook_url: docs/runbooks.md#migration-lag
+      - alert: ZnodedMigrationFrozen
+        expr: avg by (job) (znoded_migration_phase{phase="frozen"}) >= 0.5
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster is frozen for an export and takes no writes"
+          runbook_url: docs/runbooks.md#migration-frozen
       - alert: ZnodedMigrationDiverged
         expr: max by (job) (znoded_migration_phase{phase="diverged"}) == 1
         labels:

@@ -664,6 +664,27 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedMigrationLag", alertstate="firing", severity="warning", job="znoded-bad"}'
             value: 1
+  - name: ZnodedMigrationFrozen
+    interval: 1m
+    input_series:
+      # A short freeze, and a member that was cut off during it.
+      - series: 'znoded_migration_phase{job="znoded-good", instance="a", phase="frozen"}'
+        values: '0x3 1 0x3'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="b", phase="frozen"}'
+        values: '0x3 1 0x3'
+      - series: 'znoded_migration_phase{job="znoded-good", instance="c", phase="frozen"}'
+        values: '0x3 1x4'
+      - series: 'znoded_migration_phase{job="znoded-bad", instance="a", phase="frozen"}'
+        values: '0x4 1x3'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMigrationFrozen", alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMigrationFrozen", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMigrationFrozen", alertstate="firing", severity="critical", job="znoded-bad"}'
+            value: 1
   - name: ZnodedMigrationDiverged
     interval: 1m
     input_series:
