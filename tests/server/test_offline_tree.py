@@ -8,7 +8,7 @@ import pytest
 
 from tests.tree.world import World
 from tests.zab_raft.replica.journal import member
-from znoded.feature_level import CURRENT
+from znoded.feature_level import Level
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
 from znoded.tree.proposals import new_session
 from znoded.tree.reconfig import CONFIG
@@ -37,7 +37,7 @@ def test_only_a_restore_makes_watches_fire(origin: Origin, zxid: int, is_loss: b
     machine = used()
     tree, seen = machine.tree, machine.zxid
     machine.begin_cell(10, THREE, origin)
-    assert (tree.zxid, tree.base, tree.level) == (zxid, zxid - 10, CURRENT)
+    assert (tree.zxid, tree.base, tree.level) == (zxid, zxid - 10, Level.SAFETY)
     assert tree.jumps.precedes_loss(seen) == is_loss
     assert tree.sessions
     assert data_of(tree.nodes[CONFIG]) == b"%sversion=%x" % (THREE.text.encode(), zxid)

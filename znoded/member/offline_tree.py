@@ -11,7 +11,7 @@ from contextlib import closing
 
 from twisted.logger import Logger
 
-from znoded.feature_level import CURRENT
+from znoded.feature_level import Level
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.migration.apply import apply_unheard
 from znoded.tree.options import TreeOptions
@@ -102,7 +102,7 @@ class OfflineTree:
             # A clock that is behind repeats the ids of lost sessions. Their clients must not know the new passwords.
             tree.cell_secret = hmac.digest(tree.cell_secret, b"restored at %d" % now_us, "sha256")
         tree.base = zxid - index
-        tree.level = CURRENT
+        tree.level = max(tree.level, Level.SAFETY)
         tree.config_version = 0  # so that the same members get a new version too
         if roster.members:
             tree.apply(index, new_roster(now_us // US_PER_MS, roster.encode(), roster.text.encode()))

@@ -17,7 +17,7 @@ from itertools import count, groupby
 
 from twisted.logger import Logger
 
-from znoded.feature_level import CURRENT
+from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
@@ -69,7 +69,8 @@ class StoredState:
 
         `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
         """
-        self._directory.require_level(CURRENT)  # an older version would ignore the zxid base
+        # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
+        self._directory.require_level(Level.SAFETY)
         self.machine.begin_cell(index, roster, origin)
         changes = {**self.machine.take_changes(), **cell.changes()}
         self._store.write(changes, index, term)
