@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
+from types import MappingProxyType
 
 from znoded.testing.ports import endpoint
 from znoded.testing.ports import free_port as free_port
@@ -22,6 +24,8 @@ class ServerProcess(Process):
     python: Path | None = None
     #: False leaves the client listeners to `toml`.
     has_plain_port = True
+    #: Further environment variables.
+    variables: Mapping[str, str] = MappingProxyType({})
     runs = Process.launched
 
     def _command(self) -> list[str]:
@@ -40,4 +44,4 @@ class ServerProcess(Process):
         return f"--config={self._config_path}"
 
     def _environment(self) -> dict[str, str]:
-        return {**os.environ, "PYTHONPATH": "" if self.python else str(ROOT)}
+        return {**os.environ, **self.variables, "PYTHONPATH": "" if self.python else str(ROOT)}

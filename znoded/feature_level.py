@@ -31,6 +31,11 @@ class Level(IntEnum):
 CURRENT = max(Level)
 
 
+def first_release(level: int) -> str:
+    """The oldest release that supports the level. So far, each release has added one."""
+    return f"0.{level:d}"
+
+
 class UpgradeNeeded(Exception):
     """The cell or its data uses something that this version does not know. The member must stop."""
 

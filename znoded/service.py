@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from functools import partial
 
@@ -16,6 +17,9 @@ from znoded.config.zoo_cfg.sasl import jaas_file
 from znoded.daemon.newcomer import MemberOrGuest
 from znoded.daemon.options import FrontEndOptions, parameters
 from znoded.daemon.service import ServerService, process_service
+
+#: Sets `hold_feature_level` beside any kind of file, and in a way that the release before an upgrade ignores.
+HOLD_VARIABLE = "ZNODED_HOLD_FEATURE_LEVEL"
 
 
 class Options(FrontEndOptions):
@@ -32,6 +36,8 @@ class Options(FrontEndOptions):
             sys.exit("--config and --zoo-cfg cannot be used together: give one of them")
         if self["data-dir"] is not None:
             overrides["data_dir"] = self["data-dir"]
+        if hold := os.environ.get(HOLD_VARIABLE, "").strip():
+            overrides["hold_feature_level"] = _hold_level(hold)
         if self["zoo-cfg"]:
             self.config, self.notes = load_zoo_cfg(self["zoo-cfg"], overrides)
             path = os.path.abspath(self["zoo-cfg"])
@@ -48,6 +54,13 @@ class Options(FrontEndOptions):
             key = "proxy.cells" if self.config.proxy.cells else "proxy.upstream"
             sys.exit(f"{key} is set, so this is the configuration of a proxy: run znoded proxy or twistd znoded-proxy")
         self.notes += [*protection_warnings(self.config), *data_warnings(self.config)]
+
+
+def _hold_level(text: str) -> int:
+    """Raises ConfigError. A container's `--env-file` keeps the quotes around a value."""
+    number = re.fullmatch("['\"]?([0-9]{1,9})['\"]?", text)
+    table = {"hold_feature_level": int(number[1]) if number else text}
+    return parse(table, source="the environment", origins={"hold_feature_level": HOLD_VARIABLE}).hold_feature_level
 
 
 def makeService(options: Options) -> MultiService:

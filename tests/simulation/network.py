@@ -291,6 +291,9 @@ class WorldPeers:
     def level_of(self, raft_id: int) -> int:
         return self.links[raft_id].other.levels.supported if self.connected(raft_id) else 0
 
+    def allowed_level_of(self, raft_id: int) -> int:
+        return self.links[raft_id].other.levels.allowed if self.connected(raft_id) else 0
+
     def lossy(self) -> set[int]:
         """Connections are simulated, not packets."""
         return set()

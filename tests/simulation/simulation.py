@@ -210,7 +210,7 @@ class Simulation:
             self._configs[key] = member_config(
                 number, roles, self.directory, self.trouble, self.proxies.backlog_bytes, self.operator.allows_reconfig
             )
-        return self.features.configured(number, self._configs[key])
+        return self.versions.configured(self.features.configured(number, self._configs[key]))
 
     def machine(self, number: int) -> Machine:
         """The machine with this number, which is new if there was none."""

@@ -45,6 +45,11 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     assert wanted <= reached.keys()
 
 
+def test_a_hold_lasts_through_restores_recoveries_and_lost_disks() -> None:
+    reached = run(1798510088).reached + run(1798510102).reached
+    assert {"hold removed", "restore", "recovery", "wipe", "standalone"} <= reached.keys()
+
+
 def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:
     assert not any(map(has_proxies, FAILED_ONCE[:BEFORE_PROXIES]))
 

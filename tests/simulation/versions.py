@@ -2,14 +2,18 @@
 
 An old member runs today's code, limited to feature level 1. Like znoded 0.1 it recognises its own commands only if
 they come back unchanged, and it cannot open a directory of format 2.
+
+V3  until the operator removes a hold, no tree and no data directory is above the held level
 """
 
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tests.zab_raft.core.history import require
+from znoded.config import Config
 from znoded.feature_level import CURRENT, Level
 from znoded.tree.commands import HEAD, NEW_TERM
 from znoded.tree.options import TreeOptions
@@ -29,6 +33,12 @@ MIXED_ODDS = 0.3
 OLD_AT_FIRST_ODDS = 0.8
 ROLLBACK_ODDS = 0.25
 RESTART_EVERY_S = 0.7
+#: The share of the other runs that hold the level. Those of earlier seeds stay as they were when they found something.
+HOLD_ODDS = 0.2
+FIRST_SEED_WITH_HOLD = 1_798_510_000
+HELD_LEVEL = Level.SAFETY
+#: The mean time until the operator takes the hold out of the files. A restart then removes it from a member.
+HOLD_LASTS_S = 8.0
 #: The longest NEW_TERM of level 1.
 _OLD_TERM_BYTES = len(new_term(0, 0, bytes(32), TreeOptions()))
 
@@ -42,6 +52,12 @@ class Versions:
         self.are_mixed = self._chance.random() < MIXED_ODDS
         self._is_over = not self.are_mixed
         self._installed: dict[int, int] = {}
+        may_hold = not self.are_mixed and simulation.seed >= FIRST_SEED_WITH_HOLD
+        self._holds = may_hold and self._chance.random() < HOLD_ODDS
+
+    def configured(self, config: Config) -> Config:
+        """The configuration with which a member would start now."""
+        return replace(config, hold_feature_level=HELD_LEVEL) if self._holds else config
 
     def level_at_start(self, machine: Machine) -> int:
         """What the process supports that starts on the machine now."""
@@ -54,15 +70,26 @@ class Versions:
 
     def start(self) -> None:
         """Restart one member after another with another version, until `finish`."""
+        if self._holds:
+            self._simulation.world.at(self._chance.expovariate(1 / HOLD_LASTS_S), "hold", self._remove_hold)
         if not self._is_over:
             self._simulation.world.at(self._chance.expovariate(1 / RESTART_EVERY_S), "versions", self._restart_one)
 
     def finish(self) -> None:
-        """End the old members; they come back upgraded."""
+        """End the old members and those with a hold; they come back upgraded."""
         self._is_over = True
+        self._remove_hold()
         for machine in self._simulation.machines.values():
-            if machine.level < CURRENT:
+            if machine.level < CURRENT or (machine.runs and machine.member.config.hold_feature_level):
                 machine.end()
+
+    def _remove_hold(self) -> None:
+        if self._holds:
+            self._simulation.reached["hold removed"] += 1
+            for machine in self._simulation.machines.values():
+                level = meta.level if (meta := _meta_of(machine)) else Level.BASE
+                require(level <= HELD_LEVEL, "V3", f"the directory of member {machine.number} is above the hold")
+        self._holds = False
 
     def _restart_one(self) -> None:
         if self._is_over:
@@ -89,6 +116,7 @@ class Versions:
 
     def applied(self, machine: Machine, tree: Tree) -> None:
         require(tree.level <= machine.level, "V1", f"old member {machine.number} is at level {tree.level}")
+        require(not self._holds or tree.level <= HELD_LEVEL, "V3", f"member {machine.number} is above the hold")
 
     def have_risen(self) -> bool:
         return all(machine.tree.level == CURRENT for machine in self._simulation.machines.values() if machine.runs)
@@ -100,8 +128,15 @@ def _raises_level(entry: Entry) -> bool:
 
 
 def _format_of(machine: Machine) -> int:
+    """0 if it is damaged: no version opens it, and only the current one replaces it."""
+    if not (machine.path / "meta").exists():
+        return CLUSTER_FORMAT
+    return meta.format if (meta := _meta_of(machine)) else 0
+
+
+def _meta_of(machine: Machine) -> Meta | None:
     path = machine.path / "meta"
     try:
-        return Meta.decode(path.read_bytes(), str(path)).format if path.exists() else CLUSTER_FORMAT
-    except FileDamaged:
-        return 0  # no version opens it, and only the current one replaces it
+        return Meta.decode(path.read_bytes(), str(path))
+    except (FileDamaged, FileNotFoundError):
+        return None

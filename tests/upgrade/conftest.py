@@ -8,16 +8,24 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
-from tests.server_process import ROOT
+from tests.cell_processes import CellProcesses
+from tests.server_process import ROOT, ServerProcess, free_port
 from znoded.feature_level import CURRENT
 
 COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0"}
 INSTALL_TIMEOUT_S = 600
+#: Small, so that the data lies in the checkpoint and in several segments.
+STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"
+
+
+def toml(api_port: int) -> str:
+    return f'{STORAGE}[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n'
 
 
 class Release(NamedTuple):
@@ -40,6 +48,28 @@ def release(request: pytest.FixtureRequest) -> Release:
 def old_python() -> Path:
     """The first release, which knows no feature levels."""
     return python_of("0.1")
+
+
+@pytest.fixture
+def api_port() -> int:
+    return free_port()
+
+
+@pytest.fixture
+def old_server(tmp_path: Path, release: Release, api_port: int) -> Iterator[ServerProcess]:
+    server = ServerProcess(tmp_path, toml(api_port))
+    server.python = release.python
+    with server:
+        yield server
+
+
+@pytest.fixture
+def old_cluster(tmp_path: Path, release: Release, api_port: int) -> Iterator[CellProcesses]:
+    cluster = CellProcesses(tmp_path, lambda number: toml(api_port) if number == 1 else STORAGE)
+    for member in cluster:
+        member.python = release.python
+    with cluster:
+        yield cluster
 
 
 def python_of(version: str) -> Path:

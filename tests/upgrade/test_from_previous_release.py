@@ -23,19 +23,13 @@ from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
-from tests.upgrade.conftest import Release
+from tests.upgrade.conftest import Release, toml
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.storage.directory import read_meta
 
 pytestmark = pytest.mark.slow
 
 PATIENCE_S = 60
-#: Small, so that the data lies in the checkpoint and in several segments.
-STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"
-
-
-def toml(api_port: int) -> str:
-    return f'{STORAGE}[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n'
 
 
 @contextmanager
@@ -97,28 +91,6 @@ class Stored:
 def check_session_goes_on(client: KazooClient, stored: Stored) -> None:
     client.retry(client.set, "/app/lock", b"still held")
     assert client.client_id[0] == stored.session_id
-
-
-@pytest.fixture
-def api_port() -> int:
-    return free_port()
-
-
-@pytest.fixture
-def old_server(tmp_path: Path, release: Release, api_port: int) -> Iterator[ServerProcess]:
-    server = ServerProcess(tmp_path, toml(api_port))
-    server.python = release.python
-    with server:
-        yield server
-
-
-@pytest.fixture
-def old_cluster(tmp_path: Path, release: Release, api_port: int) -> Iterator[CellProcesses]:
-    cluster = CellProcesses(tmp_path, lambda number: toml(api_port) if number == 1 else STORAGE)
-    for member in cluster:
-        member.python = release.python
-    with cluster:
-        yield cluster
 
 
 def test_every_block_of_the_page_is_one_that_a_test_runs() -> None:

@@ -32,6 +32,7 @@ from znoded.cli.output import (
     print_line,
     print_wrapped,
 )
+from znoded.cli.upgrade_state import upgrade_state
 from znoded.cli.zk_client import Connection
 
 #: Longer than a member waits for a read and then for the new leader.
@@ -82,6 +83,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
     memory = {key: source.count(key) for key in _MEMORY}
     has_backpressure = any(member.count("backpressure") for member in view.members)
+    upgrade = upgrade_state(view)
     if as_json:
         head = {
             "healthy": is_healthy,
@@ -90,6 +92,8 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             "failures_tolerated": view.failures_tolerated,
             "divergence_alarms": alarms,
             "backpressure": has_backpressure,
+            "feature_level": upgrade.level,
+            "upgrade": upgrade.phase,
         }
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
@@ -98,12 +102,15 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     if cells:
         _print_cells(view.members[0], cells, is_healthy)
     else:
-        _print_cluster(view, is_healthy, totals, _sizes(source))
+        level = [f"feature level {upgrade.level} ({upgrade.phase})"] if upgrade.phase else []
+        _print_cluster(view, is_healthy, totals, [*_sizes(source), *level])
     if proxies:
         _print_proxies(proxies)
     for each in view.members:
         if each.warning:
             print_wrapped(f"this proxy: {each.warning}", "yellow")
+    if upgrade.warning:
+        print_wrapped(f"upgrade: {upgrade.warning}", "yellow")
     if warning := _memory_warning(source):
         print_wrapped(warning, "yellow")
     if has_backpressure:

@@ -301,6 +301,8 @@ class Config:
     tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000, proxy=OnProxy.INHERITED)
     #: The short waits that make larger batches under load, and SCHED_BATCH.
     batch_delays: bool = key(values.boolean, True)
+    #: The feature level does not rise above this, so that an upgrade can be rolled back. Level 1 has another format.
+    hold_feature_level: int = key(values.integer(2, 255, "", zero="no hold"), 0, proxy=OnProxy.IGNORED)
     client: ClientConfig = section(ClientConfig)
     auth: AuthConfig = section(AuthConfig)
     audit: AuditConfig = section(AuditConfig)

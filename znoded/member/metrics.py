@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from znoded.config.schema import BackupConfig
+from znoded.feature_level import CURRENT
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
 from znoded.server.metrics import batch_delay, digest_metrics
 from znoded.zab_raft.replica.replica import Replica
@@ -43,6 +44,12 @@ def schedule_metric(backup: BackupConfig | None) -> Metric:
     """Lets an alert expect backups before the first one has succeeded."""
     interval_s = backup.interval_ms / 1000 if backup else 0
     return gauge("backup_interval_seconds", interval_s, "seconds", "Between scheduled backups; 0 for none", PARENT)
+
+
+def upgrade_metrics(hold: int) -> Iterator[Metric]:
+    """With `feature_level`, these show whether an upgrade can be rolled back."""
+    yield gauge("feature_level_supported", int(CURRENT), "", "The highest feature level of this release", PARENT)
+    yield gauge("feature_level_hold", hold, "", "The level at which this member holds the cluster; 0 for none", PARENT)
 
 
 def cluster_metrics(replica: Replica) -> Iterator[Metric]:

@@ -50,6 +50,7 @@ def cell_options(config: Config) -> CellOptions:
         batch_delays=config.batch_delays,
         log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
         waiting_bytes=buffer_bytes(config, WAITING_BYTES),
+        hold_level=config.hold_feature_level,
     )
 
 

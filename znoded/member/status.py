@@ -10,7 +10,7 @@ from twisted.internet.address import IPv4Address, IPv6Address
 from znoded.config.addresses import split_address
 from znoded.jute.primitives import Reader
 from znoded.member.membership import told_members
-from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric
+from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
@@ -52,6 +52,7 @@ class ReplicaStatus:
     def metrics(self) -> Iterator[Metric]:
         yield from log_metrics(self._replica)
         yield schedule_metric(self._state.config.backup)
+        yield from upgrade_metrics(self._state.config.hold_feature_level)
         if not self._replica.standalone:
             yield from cluster_metrics(self._replica)
         if (sizes := self.proposal_sizes) is not None:

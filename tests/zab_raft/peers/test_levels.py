@@ -27,9 +27,23 @@ def refusals_of(member: Member) -> list[str]:
 def test_a_nonce_keeps_its_length_and_most_of_its_randomness() -> None:
     random = bytes(range(32))
     nonce = Levels().in_nonce(random)
-    assert (len(nonce), nonce[-19:]) == (32, random[-19:])
+    assert (len(nonce), nonce[-18:]) == (32, random[-18:])
     assert Versions.of_nonce(nonce)[:2] == (CURRENT, Level.BASE)
     assert Versions.of_nonce(random)[:2] == (Level.BASE, Level.BASE)
+
+
+def test_a_hold_lowers_what_a_member_allows_and_not_what_it_supports(loop: Loop, member: Make) -> None:
+    free, held, previous = member(1), member(2), member(3)
+    held.peers.levels.hold = Level.SAFETY
+    previous.peers.levels.supported = Level.SAFETY
+    in_nonce = previous.peers.levels.in_nonce
+    previous.peers.levels.in_nonce = lambda random: in_nonce(random)[:13] + bytes(19)  # any bytes follow there
+    connect(loop, free, held, previous)
+    assert [free.peers.level_of(raft_id) for raft_id in (2, 3)] == [CURRENT, Level.SAFETY]
+    assert [free.peers.allowed_level_of(raft_id) for raft_id in (2, 3, 4)] == [Level.SAFETY, Level.SAFETY, 0]
+    assert held.peers.allowed_level_of(1) == CURRENT
+    free.peers.levels.require(CURRENT)  # a hold that comes too late keeps nobody out
+    loop.run_until(lambda: held.peers.levels.required == CURRENT)
 
 
 def test_a_new_frame_never_reaches_an_old_peer(loop: Loop, member: Make) -> None:

@@ -160,6 +160,8 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)
         return other.levels.supported if other and self.connected(raft_id) else 0
 
+    allowed_level_of = level_of
+
     def push(self) -> None:
         """Nothing is buffered here."""
 

@@ -168,7 +168,7 @@ class Dialled(PeerConnection):
             why = why or gate.why_not_versions(self._number, self.versions)
         if why:
             raise Mistrusted(why)
-        gate.levels.reported[self._number] = self.versions.supported
+        gate.levels.reported[self._number] = self.versions.allowed
 
 
 class Dialler:

@@ -1,8 +1,10 @@
-"""Feature levels between members: what each one supports, and what the cell requires.
+"""Feature levels between members: what each one supports and allows, and what the cell requires.
 
 A member stores a required level in its data directory before it can receive anything of that level, so an older version
 never opens a log that it would misread. The requirement travels ahead of everything else on a connection: in the
 handshake, or in a LEVEL frame on a connection that is already open. It never goes down.
+
+A member with a hold allows less than it supports. It still uses the newer frames, of which nothing is stored.
 """
 
 from __future__ import annotations
@@ -16,30 +18,33 @@ from znoded import __version__
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 
 #: znoded 0.1 accepts no additional field in a handshake, so the levels take the start of the nonce. The proofs cover
-#: them, and 19 bytes remain random.
-_IN_NONCE = Struct(">8sBB3B")
+#: them, and 18 bytes remain random. Below `Level.HEALING` the last one, the allowed level, is random too.
+_IN_NONCE = Struct(">8sBB3BB")
 _MARKER = b"\xd2levels\x00"
 _RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
 
 
 class Versions(NamedTuple):
-    """What one side of a handshake reports: the level it supports, the level it requires, and its version."""
+    """What one side of a handshake reports: the levels that it supports, requires and allows, and its version."""
 
     supported: int
     required: int
+    allowed: int
     release: str
 
     @classmethod
     def of_nonce(cls, nonce: bytes) -> Versions:
         """A nonce without the marker comes from znoded 0.1."""
-        marker, supported, required, *release = _IN_NONCE.unpack_from(nonce)
+        marker, supported, required, *release, allowed = _IN_NONCE.unpack_from(nonce)
         if marker != _MARKER:
-            return cls(Level.BASE, Level.BASE, "0.1.0")
-        return cls(supported, required, ".".join(map(str, release)))
+            return cls(Level.BASE, Level.BASE, Level.BASE, "0.1.0")
+        return cls(
+            supported, required, allowed if supported >= Level.HEALING else supported, ".".join(map(str, release))
+        )
 
 
 class Levels:
-    """This member's levels. `reported` is what each member, by number, supported when it was last dialled.
+    """This member's levels. `reported` is what each member, by number, allowed when it was last dialled.
 
     `on_raised()` is called when the required level has risen.
     """
@@ -47,10 +52,17 @@ class Levels:
     def __init__(self) -> None:
         self.supported: int = CURRENT
         self.required: int = Level.BASE
+        #: The operator's limit for the required level; 0 for none.
+        self.hold = 0
         self.reported: dict[int, int] = {}
         self.store: Callable[[int], None] = lambda level: None
         self.on_raised: Callable[[], None] = lambda: None
         self.on_outdated: Callable[[UpgradeNeeded], None] = lambda error: None
+
+    @property
+    def allowed(self) -> int:
+        """The highest level that this member agrees to raise the cell to. It adopts a higher one that is required."""
+        return min(self.supported, self.hold or self.supported)
 
     def keep_in(self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]) -> None:
         """Start from the level that the data directory requires. `store(level)` raises it there, or raises OSError.
@@ -61,7 +73,8 @@ class Levels:
 
     def in_nonce(self, random: bytes) -> bytes:
         """A nonce of the same length as `random` that carries the levels."""
-        return _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE) + random[_IN_NONCE.size :]
+        levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed)
+        return levels + random[len(levels) :]
 
     def require(self, level: int) -> None:
         """Refuse peers below `level` from now on, also after a restart. Raises OSError."""

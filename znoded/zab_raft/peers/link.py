@@ -90,6 +90,11 @@ class Link:
         return self._connection.versions.supported if self._connection is not None and self.connected else 0
 
     @property
+    def allowed_level(self) -> int:
+        """The feature level that the member allows; 0 without a connection."""
+        return self._connection.versions.allowed if self._connection is not None and self.connected else 0
+
+    @property
     def fault(self) -> str:
         """What is wrong with the connection, or why there is none; empty if nothing is known to be."""
         if self._connection is not None:

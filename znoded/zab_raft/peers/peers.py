@@ -339,6 +339,11 @@ class Peers:
         link = self._links.get(raft_id)
         return link.level if link else 0
 
+    def allowed_level_of(self, raft_id: int) -> int:
+        """As `level_of`, but no more than the member's hold."""
+        link = self._links.get(raft_id)
+        return link.allowed_level if link else 0
+
     def send_snapshot(self, message: InstallSnapshot, source: SnapshotSource) -> None:
         """Stream a checkpoint to the receiver of `message`, in place of any stream to it that is under way.
 
@@ -444,9 +449,9 @@ class Peers:
             self._handler.added_again()
 
     def _entered(self, decision: Decision) -> Decision:
-        """A new cell starts at the highest level that all of its founders support."""
+        """A new cell starts at the highest level that all of its founders allow."""
         if isinstance(decision, Found):
-            self.levels.require(min([self.levels.supported, *self.levels.reported.values()]))
+            self.levels.require(min([self.levels.allowed, *self.levels.reported.values()]))
         elif isinstance(decision, Join) and decision.welcome.bindings:
             self.levels.require(Level.SAFETY)
         return decision

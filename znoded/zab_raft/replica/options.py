@@ -49,6 +49,8 @@ class CellOptions:
     batch_delays: bool = True
     log_backlog_bytes: int = LOG_BACKLOG_BYTES
     waiting_bytes: int = WAITING_BYTES
+    #: See `Levels.hold`.
+    hold_level: int = 0
 
     @property
     def standalone(self) -> bool:

@@ -168,6 +168,7 @@ class Startup:
     def _open_peers(self) -> None:
         self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler)
         self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
+        self.peers.levels.hold = self.options.hold_level
 
     def _met_cluster(self) -> None:
         self.knows_cluster = True

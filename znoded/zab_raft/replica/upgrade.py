@@ -1,4 +1,4 @@
-"""When a leader raises the cell's feature level: as soon as every member, learners too, reports that it supports it.
+"""When a leader raises the cell's feature level: as soon as every member, learners too, reports that it allows it.
 
 The leader first stores the level as required, which makes every peer do the same (see `peers.levels`). Only then does
 the command that raises it enter the log.
@@ -28,6 +28,13 @@ class Upgrade:
         self._proposed_level = 0
         self._has_failed = False
         peers.levels.require(machine.level)  # a restored or imported state may be ahead of its directory
+        hold, level = peers.levels.hold, peers.levels.required
+        if 0 < hold < level:
+            _log.warn("the hold at feature level {hold} is too late: the data has level {had:d}", hold=hold, had=level)
+        elif 0 < hold < peers.levels.supported:
+            _log.info(
+                "the feature level is held at {hold}: newer features are off until the hold is removed", hold=hold
+            )
 
     def before_term(self, node: Node) -> None:
         """This member is about to make the first command of its term, which carries the required level."""
@@ -46,7 +53,7 @@ class Upgrade:
         if levels.required == levels.supported:
             return
         others = node.configuration.members - {node.id}
-        level = max(self._machine.level, min([levels.supported, *map(self._peers.level_of, others)]))
+        level = max(self._machine.level, min([levels.allowed, *map(self._peers.allowed_level_of, others)]))
         if level <= levels.required:
             return
         try:
