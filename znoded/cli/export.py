@@ -18,7 +18,10 @@ from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 
 CHUNK_BYTES = 1 << 20
-_COPY = "Copy version-2 into the empty dataDir of every ZooKeeper server before you start any of them."
+_COPY = (
+    "Copy version-2 into the dataDir of every ZooKeeper server before you start any of them. First rename the old "
+    "version-2 in dataDir and dataLogDir; leave the rest, which may hold a member's data."
+)
 _STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster go on with znoded export --live --abort"
 
 

@@ -13,7 +13,7 @@ import click
 
 from znoded.cli.admin_client import AdminClient, AdminError, admin_options
 from znoded.cli.seconds import Seconds
-from znoded.migrate.checks import CHECKS, lines_of
+from znoded.migrate.checks import CHECKS, RETIRE_OLD_SERVERS, lines_of
 
 #: A step may walk a large tree, or wait for a lock-delay.
 STEP_TIMEOUT_S = 300.0
@@ -92,6 +92,18 @@ def migrate() -> None:
     "--config", metavar="FILE", help="Where to write the member's configuration.  [default: in dataDir/znoded]"
 )
 @click.option("--data-dir", metavar="DIRECTORY", help="The member's data directory.  [default: dataDir/znoded/data]")
+@click.option(
+    "--log-dir",
+    metavar="DIRECTORY",
+    help="The member's write-ahead log goes in DIRECTORY/znoded-log; name its data directory to keep the log in that.  "
+    "[default: dataLogDir, if there is one]",
+)
+@click.option(
+    "--reads",
+    type=click.Choice(["linearizable", "serializable"]),
+    help="How this machine answers reads: never stale, for a round trip between machines; or locally, as ZooKeeper "
+    "does.  [default: linearizable]",
+)
 @click.option(
     "--user", metavar="NAME", help="Who owns the member's files, if root runs this.  [default: dataDir's owner]"
 )
@@ -230,7 +242,7 @@ def cutover(admin: AdminClient, force: bool, waive: tuple[str, ...]) -> None:
     """Let the cluster order the writes from now on."""
     told = take_step(admin, "cutover", waive, force=force)
     click.echo(f"the cluster orders the writes now, at zxid {told['zxid']:#x}; the switch took {told['took_ms']} ms")
-    click.echo("Stop the old servers, disable their units and move their data away: they would still take writes.")
+    click.echo(f"ZooKeeper would still take writes: {RETIRE_OLD_SERVERS}.")
 
 
 @migrate.command()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import shlex
 import sys
 import time
 from dataclasses import dataclass
@@ -18,10 +19,10 @@ from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.terminal import outliving_the_terminal
 from znoded.config import ConfigError
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, work_dir_of
+from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, nearest_existing, work_dir_of
 from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
-from znoded.migrate.in_place.processes import check_syntax
+from znoded.migrate.in_place.processes import check_syntax, may_enter
 from znoded.migrate.in_place.steps import SERVING_MODES
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 from znoded.net.tls import TlsFilesError
@@ -37,6 +38,8 @@ class Choices:
     config: str | None
     data_dir: str | None
     user: str | None
+    log_dir: str | None
+    reads: str | None
 
 
 def run_migration(zoo_cfg: str, choices: Choices, options: Options, is_dry: bool) -> int:
@@ -49,14 +52,16 @@ def run_migration(zoo_cfg: str, choices: Choices, options: Options, is_dry: bool
         if stored is None and options.is_undo:
             click.echo(f"nothing to undo: there is no migration in {work_dir.path}")
             return 0
-        plan = stored or make_plan(zoo_cfg, choices.first_port or FIRST_PORT, *_paths(choices), _owner(choices.user))
-        _check_choices(plan, choices)
+        plan = stored or _new_plan(zoo_cfg, choices)
+        _check_choices(plan, zoo_cfg, choices)
         if is_dry or stored is None:
             click.echo("\n".join(undo_lines(plan, work_dir) if options.is_undo else plan_lines(plan, options)))
         if not is_dry:
             _check_options(options, work_dir)
-        if stored is None:
-            _check_zookeeper(plan, is_dry)
+        for problem in filter(None, () if stored else (_zookeeper_problem(plan), _log_dir_problem(plan))):
+            if not is_dry:
+                raise MigrationError(problem)
+            click.echo(f"warning: {problem}")
         if is_dry:
             click.echo("dry run: nothing was changed")
             return 0
@@ -71,7 +76,7 @@ def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
         work_dir.path.mkdir()
         work_dir.path.chmod(0o755)  # the member may be another user
     if work_dir.path.lstat().st_uid != os.geteuid():  # its owner could make root write anywhere, through links
-        raise MigrationError(f"{work_dir.path} is another user's; move it away, or run this as that user")
+        raise MigrationError(f"{work_dir.path} is another user's, and may hold a member's data; run this as that user")
     if options.is_undo:
         work_dir.record(Mark.UNDO)
     with outliving_the_terminal(must_go_on=lambda: work_dir.has(Mark.AGREED)) as terminal:
@@ -135,8 +140,14 @@ def _explained(error: Exception) -> click.ClickException:
 # ---- checks
 
 
-def _paths(choices: Choices) -> tuple[str | None, str | None]:
-    return choices.config and os.path.abspath(choices.config), choices.data_dir and os.path.abspath(choices.data_dir)
+def _new_plan(zoo_cfg: str, choices: Choices) -> Plan:
+    config, data_dir, log_disk = map(_absolute, (choices.config, choices.data_dir, choices.log_dir))
+    first_port, owner = choices.first_port or FIRST_PORT, _owner(choices.user)
+    return make_plan(zoo_cfg, first_port, config, data_dir, owner, log_disk, choices.reads)
+
+
+def _absolute(path: str | None) -> str | None:
+    return path and os.path.abspath(path)
 
 
 def _owner(user: str | None) -> tuple[int, int] | None:
@@ -146,23 +157,43 @@ def _owner(user: str | None) -> tuple[int, int] | None:
         raise MigrationError(f"--user: there is no user {user!r}") from None
 
 
-def _check_choices(plan: Plan, choices: Choices) -> None:
-    given = (choices.first_port, *_paths(choices), _owner(choices.user))
-    planned = {"first-port": plan.first_port, "config": plan.config_path, "data-dir": plan.data_dir, "user": plan.owner}
-    for (name, value), other in zip(planned.items(), given, strict=True):
-        if other and other != value:
-            raise MigrationError(f"the migration began with --{name} {value}; to change that, --undo it first")
+def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
+    """A repeated run may leave an option out, but not change it."""
+    owner = _owner(choices.user)
+    given_and_planned = {
+        "zoo-cfg": (os.path.realpath(zoo_cfg), os.path.realpath(plan.zoo_cfg)),
+        "first-port": (choices.first_port, plan.first_port),
+        "config": (_absolute(choices.config), plan.config_path),
+        "data-dir": (_absolute(choices.data_dir), plan.data_dir),
+        "log-dir": (_absolute(choices.log_dir), os.path.dirname(plan.log_dir) if plan.log_dir else plan.data_dir),
+        "user": (owner and f"(uid {owner[0]})", f"(uid {plan.owner[0]})"),
+    }
+    for name, (given, planned) in given_and_planned.items():
+        if given and given != planned:
+            raise MigrationError(f"the migration began with --{name} {planned}; to change that, --undo it first")
+    if choices.reads not in (None, plan.reads):
+        raise MigrationError(
+            f'the member has --reads {plan.reads}. To change that, set reads = "{choices.reads}" under [client] in '
+            f"{plan.config_path} and restart the member, on one machine at a time; or --undo the migration first"
+        )
 
 
-def _check_zookeeper(plan: Plan, is_dry: bool) -> None:
+def _log_dir_problem(plan: Plan) -> str:
+    if plan.log_dir is None or may_enter(disk := nearest_existing(plan.log_dir), plan.owner):
+        return ""
+    return (
+        f"the member's user (uid {plan.owner[0]}) may not enter {disk}, where its log is to be. Allow that, with chmod "
+        f"o+x on it and the directories above; or keep the log with the data: --log-dir {shlex.quote(plan.data_dir)}"
+    )
+
+
+def _zookeeper_problem(plan: Plan) -> str:
     probe = Probe(plan)
     if (mode := probe.at(probe.public)) not in SERVING_MODES:
         found = f"answers srvr as {mode!r}" if mode else "does not listen"
         advice = "" if plan.offer.plain else ". If it does not trust its own certificate, give it a clientPort first"
-        problem = f"ZooKeeper {found} at {probe.public}; it has to run, in the quorum of its ensemble{advice}"
-        if not is_dry:
-            raise MigrationError(problem)
-        click.echo(f"warning: {problem}")
+        return f"ZooKeeper {found} at {probe.public}; it has to run, in the quorum of its ensemble{advice}"
+    return ""
 
 
 def _check_options(options: Options, work_dir: WorkDir) -> None:

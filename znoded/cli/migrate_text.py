@@ -13,21 +13,20 @@ from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.old_files import ASIDE
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.ports import port_count
+from znoded.migrate.in_place.round_trip import round_trips_s
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 
 def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     ports, offer = plan.ports, plan.offer
     clients = " and ".join(address_of(place, "*") for place in (offer.plain, offer.secure) if place)
-    start = (
-        f"run: {options.start_command}"
-        if options.start_command
-        else "start the member, which no supervisor will restart"
-    )
+    start = f"run: {options.start_command}" if options.start_command else "start the member without a supervisor"
     last_port = plan.first_port + port_count(len(plan.servers)) - 1
     yield f"server.{plan.server} of {len(plan.servers)} becomes member {plan.table['member']}"
     yield f"  configuration:  {plan.config_path}"
-    yield f"  data:           {' and '.join(plan.member_directories)}"
+    yield f"  data:           {plan.data_dir}"
+    if plan.log_dir:
+        yield f"  log:            {plan.log_dir} (--log-dir)"
     yield f"  clients:        {clients}"
     yield f"  admin listener: {LOOPBACK}:{ports.admin}"
     yield f"  other machines: {ports.rendezvous} and {ports.peer} (each has two of {plan.first_port}-{last_port})"
@@ -39,7 +38,31 @@ def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     yield f"6. Rename {plan.directories[0]}/myid to myid{ASIDE}, so that ZooKeeper cannot start"
     for edit in plan.edits:
         yield from _difference(edit.path, edit.before, edit.after)
+    yield from _client_lines(plan)
     yield from (f"note: {note}" for note in plan.notes)
+    if options.start_command:
+        yield f"note: the supervisor {plan.supervisor_needs}"
+    else:
+        yield "warning: without --start-command, nothing starts the member after a reboot or a crash"
+
+
+def _client_lines(plan: Plan) -> Iterator[str]:
+    yield "What changes for clients (docs/compatibility.md has the whole list):"
+    if plan.reads == "serializable":
+        yield "  Reads stay serializable: local and possibly stale, as ZooKeeper's."
+    elif len(plan.servers) == 1:
+        yield "  Reads become linearizable, which costs no round trip with one server."
+    else:
+        yield "  Reads become linearizable: never stale, but each waits for a round trip between machines, and for the"
+        yield "  end of a failover. --reads serializable, on every machine, keeps ZooKeeper's local reads."
+        trips = (f"server.{server} {_round_trip_text(each)}" for server, each in round_trips_s(plan).items())
+        yield f"  Round trip from here: {', '.join(trips)}."
+    yield "  A persistent watch gets the events that it missed during a reconnect, and may get its last ones again."
+    yield "  The high bits of a zxid no longer count elections. Every session is global. There is no JMX."
+
+
+def _round_trip_text(measured_s: float | None) -> str:
+    return "not measured (no answer)" if measured_s is None else f"{measured_s * 1000:.2f} ms"
 
 
 def undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:

@@ -13,6 +13,12 @@ from typing import NamedTuple
 
 from znoded.migrate.errors import MigrationError
 
+#: What follows a cutover.
+RETIRE_OLD_SERVERS = (
+    "stop the old servers and disable their units; unless znoded migrate run has stopped them, also rename myid and "
+    "version-2 in their dataDir, and leave the rest of it, which may hold a member's data"
+)
+
 
 class Check(Enum):
     """The name that `--waive` takes, then the steps that the check guards."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from znoded.migrate.checks import Check, Problem, judge
+from znoded.migrate.checks import RETIRE_OLD_SERVERS, Check, Problem, judge
 from znoded.migrate.old_ports import accepting
 from znoded.migrate.old_servers import retreat_targets
 from znoded.migrate.probe import UNIDENTIFIED
@@ -25,7 +25,7 @@ _STEPS = {
     "cutover": "znoded migrate cutover",
     "retreat": "move the remaining clients back to ZooKeeper and stop the cluster; "
     "znoded migrate follow ends the retreat",
-    "finish": "stop the old servers and move their data away; when you need no way back, znoded migrate finish",
+    "finish": f"{RETIRE_OLD_SERVERS}; when you need no way back, znoded migrate finish",
     "start-zookeeper": "start ZooKeeper from the export, without client ports; or znoded export --live --abort",
     "decide": "znoded migrate cutover --force keeps the cluster's data, znoded migrate follow --discard ZooKeeper's",
 }

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import tomllib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -19,7 +21,7 @@ from znoded.config.zoo_cfg import sources
 from znoded.config.zoo_cfg.sasl import jaas_file
 from znoded.config.zoo_cfg.servers import WILDCARDS, server_line
 from znoded.config.zoo_cfg.translation import Translation
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.edits import CLIENT_PORT_KEYS, DISABLED, LOOPBACK, with_private_port, without_client_ports
 from znoded.migrate.in_place.ports import Ports, candidates, first_free, port_count
@@ -97,6 +99,14 @@ class Plan:
         return self.table.get("log", {}).get("dir")  # type: ignore[no-any-return]
 
     @property
+    def reads(self) -> str:
+        """The operator may have edited the member's configuration since it was written."""
+        table = self.table
+        with suppress(OSError, ValueError):
+            table = tomllib.loads(read_text(self.config_path))
+        return str(table.get("client", {}).get("reads", Config().client.reads))
+
+    @property
     def member_directories(self) -> list[str]:
         return [self.data_dir, *filter(None, [self.log_dir])]
 
@@ -143,7 +153,13 @@ def check_unedited(path: str) -> None:
 
 
 def make_plan(
-    path: str, first_port: int, config_path: str | None, data_dir: str | None, owner: tuple[int, int] | None
+    path: str,
+    first_port: int,
+    config_path: str | None,
+    data_dir: str | None,
+    owner: tuple[int, int] | None,
+    log_disk: str | None = None,
+    reads: str | None = None,
 ) -> Plan:
     """Changes nothing. Raises MigrationError, ConfigError or OSError."""
     path, work_dir = os.path.abspath(path), work_dir_of(path)
@@ -165,8 +181,10 @@ def make_plan(
         "admin": {"listen": endpoint_at(str(ports.admin), LOOPBACK)},
         "log": {key: value for key, value in translation.table.get("log", {}).items() if key != "dir"},
     }
-    if config.log.dir and not data_dir:
-        table["log"]["dir"] = os.path.join(config.log.dir, "znoded-log")
+    if (log_disk := log_disk or config.log.dir) and log_disk != table["data_dir"]:
+        table["log"]["dir"] = os.path.join(log_disk, "znoded-log")  # an undo could not rename a mount point
+    if reads:
+        table["client"] = table["client"] | {"reads": reads}
     table["cluster"] = {key: value for key, value in table["cluster"].items() if key not in ("members", "dynamic_file")}
     table["cluster"]["listen"] = endpoint_at(str(ports.peer), interface)
     status = os.stat(config.data_dir)
@@ -186,6 +204,10 @@ def make_plan(
     )
     _check_paths(plan)
     return plan
+
+
+def nearest_existing(path: str) -> Path:
+    return next(each for each in (Path(path), *Path(path).parents) if each.exists())
 
 
 def member_numbers(servers: list[int]) -> dict[int, int]:
@@ -262,8 +284,8 @@ def _check_paths(plan: Plan) -> None:
             raise MigrationError(f"{path} is not an empty directory; the member needs a new one")
     if os.path.lexists(plan.config_path):
         raise MigrationError(f"{plan.config_path} exists; remove it, or name another file with --config")
-    for path in (plan.data_dir, os.path.dirname(plan.config_path)):
-        nearest = next(each for each in (Path(path), *Path(path).parents) if each.exists())
+    for path in (*plan.member_directories, os.path.dirname(plan.config_path)):
+        nearest = nearest_existing(path)
         if not (nearest.is_dir() and os.access(nearest, os.W_OK)):
             raise MigrationError(f"{path} cannot be created: {nearest} is not a writable directory")
 
