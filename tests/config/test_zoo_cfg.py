@@ -260,3 +260,11 @@ def test_a_missing_data_directory_is_refused(tmp_path: Path) -> None:
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot be read"):
         load_zoo_cfg(str(tmp_path / "zoo.cfg"))
+
+
+def test_lines_that_all_end_in_the_own_client_port_are_taken(zoo_cfg: Path) -> None:
+    (zoo_cfg.parent / "myid").write_text("1\n")
+    lines = "server.1=a:2888:3888;2181\nserver.2=a:2889:3889;2181\nserver.3=b:2888:3888;2181\n"
+    config, notes = load_zoo_cfg(add(zoo_cfg, lines))
+    assert [member.client for member in config.cell.members.values()] == ["", "", "b:2181"]
+    assert "server.2: its client address is also another server's, so it is not published" in notes

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from dataclasses import dataclass, replace
 
-from znoded.config.addresses import EVERY_INTERFACE, endpoint_at
+from znoded.config.addresses import EVERY_INTERFACE, endpoint_at, listener_key
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
 from znoded.config.zoo_cfg.translation import Translation, boolean
+from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
 from znoded.input_files import read_text
 
 LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[HOST:]CLIENT_PORT]"
@@ -96,8 +98,10 @@ def put_members(result: Translation) -> None:
     if len(lines) > 1 and all(line.host in WILDCARDS for line in lines.values()):
         result.note(f"server.{min(lines)}", "no server line names a host, so all members are on this machine")
         lines = {number: replace(line, host=_loopback_of(line.host)) for number, line in lines.items()}
-    for number, line in lines.items():
-        result.put(f"cluster.members.{number}", _member(line), f"server.{number}")
+    members = {number: _member(line) for number, line in lines.items()}
+    _drop_shared_client_addresses(members, result)
+    for number, member in members.items():
+        result.put(f"cluster.members.{number}", member, f"server.{number}")
     if dynamic := result.text("dynamicConfigFile"):
         result.put("cluster.dynamic_file", os.path.abspath(dynamic), "dynamicConfigFile")
     if own := own_line(result):
@@ -105,7 +109,7 @@ def put_members(result: Translation) -> None:
         is_everywhere = everywhere or line.host in WILDCARDS
         # `localhost` stays a name here: the other members may resolve it to either loopback address.
         result.put("cluster.listen", endpoint_at(str(line.port), "" if is_everywhere else line.host), key)
-    _check_quorum_is_a_majority(lines, result)
+    check_quorum_is_a_majority([number for number, line in lines.items() if not line.observer], result)
 
 
 def _loopback_of(wildcard: str) -> str:
@@ -149,6 +153,15 @@ def _member(line: ServerLine) -> dict[str, str]:
     return member
 
 
+def _drop_shared_client_addresses(members: dict[int, dict[str, str]], result: Translation) -> None:
+    """Templates end every line with the own client port. On one host that is not where the others listen."""
+    keys = {number: listener_key(each["client"], each["peer"]) for number, each in members.items() if "client" in each}
+    counts = Counter(keys.values())
+    for number in (number for number, key in keys.items() if counts[key] > 1):
+        del members[number]["client"]
+        result.note(f"server.{number}", "its client address is also another server's, so it is not published")
+
+
 def _put_member(numbers: list[int], result: Translation) -> None:
     """The first line of `myid` has the number of this member. The only server needs no such file."""
     directories = [each for each in (result.table.get("data_dir"), result.overrides.get("data_dir")) if each]
@@ -169,15 +182,3 @@ def _put_member(numbers: list[int], result: Translation) -> None:
     else:
         result.refuse("myid", f"{path} holds {shown(first)}: it must hold the N of this member's server.N line")
         result.put("member", numbers[0], "myid")
-
-
-def _check_quorum_is_a_majority(lines: dict[int, ServerLine], result: Translation) -> None:
-    """A hierarchical quorum of one group with equal weights is the ordinary majority; any other is refused."""
-    groups, weights = result.matching(r"group\..*"), result.matching(r"weight\..*")
-    voters = {str(number) for number, line in lines.items() if not line.observer}
-    one_group = len(groups) == 1 and set(result.settings[groups[0]].value.split(":")) == voters
-    if one_group and all(result.settings[key].value == "1" for key in weights):
-        result.handled.update(groups, weights)
-        return
-    for key in groups + weights:
-        result.refuse(key, "znoded has no hierarchical quorums: a quorum is a majority of all voters; remove it")
