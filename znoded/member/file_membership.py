@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from znoded.config.addresses import is_wildcard, split_address
 from znoded.config.dynamic_file import DynamicFile
+from znoded.feature_level import Level
 from znoded.member.membership import configured_roster
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
 from znoded.net.reactor_types import Reactor
@@ -78,7 +79,9 @@ class FileMembership:
         """Begin to compare and to report."""
         self._started_s = self._reactor.seconds()
         founders = self._replica.founding_roster.by_number
-        if not self._record.exists() and not (founders and differences(self._file, founders)):
+        # Only version 0.1 kept no record of its file. Later founders' files may have differed from the start.
+        is_edited = self._replica.directory.meta.level == Level.BASE and founders and differences(self._file, founders)
+        if not self._record.exists() and not is_edited:
             self._store(FileReport(self._file, frozenset(), 0))  # now: the member may restart before it meets a leader
         self._timer.start(TICK_S)
 
@@ -216,11 +219,14 @@ class FileMembership:
 
 
 def _line(written: str, member: server_lines.Member) -> server_lines.Member:
-    """A line that still fits stays as written: its wildcards say where the member listens."""
+    """A line that still fits stays as written: its wildcards say where the member listens. So does a client address
+    that the membership lacks.
+    """
     with suppress(server_lines.BadServers):
         line = server_lines.parse_server(member.number, written)
         if describes(line, member):
             return line
+        return replace(member, client=member.client or line.client)
     return member
 
 

@@ -42,7 +42,10 @@ LATER = WELCOME._replace(raft_id=4, founding=False)
         (
             1,
             {2: SAME, 3: Blank(b"another")},
-            Wait("cluster.members in the configuration of member 3 differs from this member's"),
+            Wait(
+                "cluster.members in the configuration of member 3 differs from this member's; "
+                "all must list the same voters, and reach them"
+            ),
         ),
         (3, {1: WELCOME}, Join(WELCOME)),
         (1, {2: SAME, 3: WELCOME}, Join(WELCOME)),
@@ -93,8 +96,9 @@ def test_no_two_members_found_a_cell(data: st.DataObject) -> None:
 
 
 ADDRESSES = st.text(max_size=20)
+VOTERS = st.sampled_from([b"", b"v" * 32])
 ANSWERS = st.one_of(
-    st.builds(Blank, st.binary(max_size=32)),
+    st.builds(Blank, st.binary(max_size=32), VOTERS),
     st.builds(Denied, st.integers(0, 2**40), st.text(max_size=40)),
     st.builds(
         Welcome,
@@ -105,8 +109,8 @@ ANSWERS = st.one_of(
         st.dictionaries(st.integers(0, 2**40), st.tuples(st.integers(0, 254), ADDRESSES), max_size=5),
         st.dictionaries(st.integers(0, 2**40), st.binary(min_size=16, max_size=16), max_size=5),
     ),
-    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b""), st.just(False)),
-    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b"h" * 16), st.booleans()),
+    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b""), st.just(False), VOTERS),
+    st.builds(Seeded, st.binary(max_size=32), st.integers(0, 2**62), st.just(b"h" * 16), st.booleans(), VOTERS),
 )
 
 
@@ -195,3 +199,31 @@ def test_a_binding_outweighs_a_member_that_has_not_applied_it() -> None:
 
 def test_a_seeded_member_joins_a_cell_that_welcomes_it() -> None:
     assert decide(3, TABLE._replace(seed=seed(1 << 50)), {1: WELCOME}) == Join(WELCOME)
+
+
+REACHED = {number: bytes([number]) * 16 for number in (1, 2, 3)}
+
+
+@pytest.mark.parametrize(
+    ("theirs", "why"),
+    [
+        ({}, ""),
+        ({"reached": REACHED | {4: b"a learner"}}, ""),
+        ({"reached": REACHED | {3: b"another process"}}, "differs"),
+        ({"reached": {1: REACHED[1], 2: REACHED[2]}}, "differs"),
+        ({"voters": frozenset({1, 2})}, "differs"),
+        ({"voters": frozenset({1, 2, 3, 4}), "reached": REACHED | {4: b"a voter"}}, "differs"),
+        ({"migrates": True}, "[migrate]"),
+    ],
+)
+@pytest.mark.parametrize("seed", [None, SeedMark(b"h" * 16, 7)])
+def test_lists_that_differ_agree_only_if_they_lead_to_the_same_voters(theirs, why, seed) -> None:
+    own = TABLE._replace(reached=REACHED, seed=seed)
+    answer = decode_answer(encode_answer(own._replace(digest=b"another", **theirs).answer))
+    decision = decide(1, own, {2: answer, 3: own.answer})
+    assert why in decision.why if why else decision == Found()
+
+
+def test_lists_that_differ_do_not_agree_while_a_voter_is_silent() -> None:
+    decision = decide(1, TABLE, {2: TABLE._replace(digest=b"another").answer})
+    assert "member 2 differs from this member's; member 3 did not answer" in decision.why

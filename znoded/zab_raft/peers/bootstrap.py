@@ -2,8 +2,10 @@
 
 A blank member asks all others of its table, in rounds. If any welcomes it, it joins that cell, unless another denies it
 the same raft id: each knows what it has seen, and one alone may have seen that the id belongs to a disk that was lost.
-The lowest-numbered voter founds a new cell when all voters are there, blank, and have the same table. A majority would
+The lowest-numbered voter founds a new cell when all voters are there, blank, and agree on who votes. A majority would
 not do: those whose disks were lost are blank too, and the one that they do not reach may be all that is left of a cell.
+Two members agree if their tables are equal, or if they have the same voters and reach the same directories at their
+addresses. All else in the founder's table becomes the cell's.
 A blank member that knows of a cell takes no part in a founding, so members that are wiped in turn start no second one.
 
 A member whose directory is a seed (a state from a backup, an import or a standalone server) counts as blank, so it can
@@ -47,7 +49,8 @@ class Table(NamedTuple):
     `seed` is where this member's seed ends, if it has one. `was_standalone`: the seed is the directory that a
     standalone server ran on. `was_member`: the directory has been in a cell, or has met one. `migrates`: the member has
     `[migrate]`. The first leader decides whether the cell follows ZooKeeper, so all founders must agree on that.
-    `given_up` is a cell that the member must not join: a recovery has taken its place.
+    `given_up` is a cell that the member must not join: a recovery has taken its place. `reached` is member
+    number -> incarnation, of this member and of those that answered in its last round.
     """
 
     digest: bytes
@@ -58,6 +61,7 @@ class Table(NamedTuple):
     was_member: bool = False
     migrates: bool = False
     given_up: bytes = NO_CELL
+    reached: Mapping[int, bytes] = NO_INCARNATIONS
 
     @property
     def answer(self) -> Blank | Seeded:
@@ -66,8 +70,23 @@ class Table(NamedTuple):
             return _WAS_MEMBER
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
-            return Blank(digest)
-        return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone)
+            return Blank(digest, self._voters_digest)
+        return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone, self._voters_digest)
+
+    @property
+    def _voters_digest(self) -> bytes:
+        """Empty until every voter has answered."""
+        if not self.voters <= self.reached.keys():
+            return b""
+        voters = b"".join(_VOTER.pack(number) + self.reached[number] for number in sorted(self.voters))
+        return sha256(bytes([self.migrates]) + voters).digest()
+
+    def agrees_with(self, answer: Answer) -> bool:
+        """Whether this member and the one that answered may found a cell together."""
+        own = self.answer
+        return isinstance(answer, Blank | Seeded) and (
+            answer.digest == own.digest or answer.voters == own.voters != b""
+        )
 
     @property
     def question(self) -> bytes:
@@ -76,21 +95,23 @@ class Table(NamedTuple):
 
 
 class Blank(NamedTuple):
-    """An answer: I am blank too, and this is my table's digest."""
+    """An answer: I am blank too, and this is my table's digest. `voters`, that of my voters, needs level 5."""
 
     digest: bytes
+    voters: bytes = b""
 
 
 class Seeded(NamedTuple):
     """An answer: I am in no cell either, but I have a seed that ends with this zxid. Needs feature level 2.
 
-    `history` and `was_standalone` (see `Table`) need level 4.
+    `history` and `was_standalone` (see `Table`) need level 4. `voters` is as in `Blank`.
     """
 
     digest: bytes
     zxid: int
     history: bytes = b""
     was_standalone: bool = False
+    voters: bytes = b""
 
 
 class Welcome(NamedTuple):
@@ -132,6 +153,7 @@ _SEEDED = Struct(">q")
 _MARK = Struct(f">{HISTORY_BYTES}sq")
 _DIGEST_BYTES = 32
 _MEMBER = Struct(">QI")
+_VOTER = Struct(">I")
 
 
 class _Kind(IntEnum):
@@ -142,6 +164,8 @@ class _Kind(IntEnum):
     SEEDED_WITH_HISTORY = 5
     WELCOME_WITH_BINDINGS = 6
     SEEDED_BY_STANDALONE = 7
+    #: The digest of the voters, followed by a `Blank` or a `Seeded`.
+    WITH_VOTERS = 8
 
 
 def seed_in(question: bytes) -> SeedMark | None:
@@ -152,6 +176,8 @@ def seed_in(question: bytes) -> SeedMark | None:
 
 def encode_answer(answer: Answer) -> bytes:
     """The payload of an answer."""
+    if isinstance(answer, Blank | Seeded) and answer.voters:
+        return bytes([_Kind.WITH_VOTERS]) + answer.voters + encode_answer(answer._replace(voters=b""))
     if isinstance(answer, Blank):
         return bytes([_Kind.BLANK]) + answer.digest
     if isinstance(answer, Seeded) and answer.history:
@@ -174,6 +200,15 @@ def encode_answer(answer: Answer) -> bytes:
 
 def decode_answer(payload: bytes) -> Answer:
     """Raises JuteError."""
+    if payload[:1] != bytes([_Kind.WITH_VOTERS]):
+        return _decode_plain(payload)
+    answer = _decode_plain(payload[1 + _DIGEST_BYTES :])
+    if not isinstance(answer, Blank | Seeded):
+        raise JuteError("a digest of voters in the answer of a member that is in a cluster")
+    return answer._replace(voters=payload[1 : 1 + _DIGEST_BYTES])
+
+
+def _decode_plain(payload: bytes) -> Answer:
     kind, reader = payload[:1], Reader(payload, min(1, len(payload)))
     try:
         if kind == bytes([_Kind.BLANK]):
@@ -273,9 +308,8 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
             "data. If all data is lost, stop all members, empty their data directories and restore a backup"
         )
-    digests = {number: each.digest if isinstance(each, Blank | Seeded) else None for number, each in answers.items()}
-    opposite = table._replace(migrates=not table.migrates).answer.digest
-    if others := [number for number, digest in digests.items() if digest == opposite]:
+    opposite = table._replace(migrates=not table.migrates)
+    if others := [number for number, answer in answers.items() if opposite.agrees_with(answer)]:
         if table.migrates:
             return Wait(
                 f"[migrate] is in the configuration of member {own_number}, and {_members(others)} either lacks it, "
@@ -286,8 +320,11 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"[migrate] is in the configuration of {_members(others)} and not in that of member {own_number}, which "
             "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
         )
-    if others := [number for number, digest in digests.items() if digest != table.answer.digest]:
-        return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's")
+    missing = table.voters - answers.keys() - {own_number}
+    silent = Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
+    if others := [number for number, answer in answers.items() if not table.agrees_with(answer)]:
+        why = silent.why if missing else "all must list the same voters, and reach them"
+        return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
     seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
     if _have_diverged(seeds.values()):
         return Wait(
@@ -299,10 +336,7 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
         return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
-    missing = table.voters - answers.keys() - {own_number}
-    if missing:
-        return Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
-    return Found()
+    return silent if missing else Found()
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:

@@ -154,6 +154,7 @@ class Entering:
             self._tell(number, "timed out")
         self._round_s = min(2 * self._round_s, MAX_ROUND_S) if self._asking else self._round_s
         self.stop()
+        self.table = self.table._replace(reached=self._incarnations)
         callers = self._dialler.gate.callers
         has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.seed)
         if has_met:

@@ -1,6 +1,6 @@
-"""An empty member whose own line has the host 0.0.0.0 asks the others what their files call it.
+"""An empty member whose own line has the host 0.0.0.0 or localhost asks the others what their files call it.
 
-Bootstrap needs the same member list everywhere, with addresses that others can dial. The question goes over an ENTER
+The list that founds a cluster needs addresses that others can dial. The question goes over an ENTER
 connection, in place of the digest. The answer is the server line, or empty if the file has none.
 """
 
@@ -50,7 +50,7 @@ class OwnLineQuery:
             self.answered.callback("")
             return
         if self._asked == len(self._others):
-            log.info("own host is a wildcard address: waiting for another member whose configuration names this one")
+            log.info("own host is a wildcard or loopback: waiting for another member whose file names this one")
         number, address = self._others[self._asked % len(self._others)]
         self._asked += 1
         self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)

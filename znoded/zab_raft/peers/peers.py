@@ -543,6 +543,8 @@ class Peers:
         answer = self._answer_to(connection, other, seed_in(question))
         if isinstance(answer, Seeded) and connection.hello.versions.supported < self.levels.supported:
             answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
+        if isinstance(answer, Blank | Seeded) and connection.hello.versions.supported < Level.HEALING:
+            answer = answer._replace(voters=b"")
         if isinstance(answer, Denied):
             self._refusals.add(connection.host, f"member {other.number} at {connection.where}", answer.reason)
         connection.send(frame(encode_answer(answer)))

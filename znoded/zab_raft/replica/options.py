@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from znoded.config.addresses import is_wildcard, split_address
+from znoded.config.addresses import is_loopback, is_wildcard, split_address
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
@@ -61,6 +61,14 @@ class CellOptions:
     def own_address(self) -> str:
         """This member's peer address in its configuration; empty if it has none."""
         return self.table.addresses.get(self.storage.member, "")
+
+    @property
+    def lacks_own_host(self) -> bool:
+        """Whether the own address is none that the others can dial: a wildcard, or loopback among other machines."""
+        is_local = {number: is_loopback(split_address(peer)[0]) for number, peer in self.table.addresses.items()}
+        return is_wildcard(self.own_address) or (
+            is_local.get(self.storage.member, False) and not all(is_local.values())
+        )
 
     def listens_at(self, address: str) -> bool:
         """Whether this member was started at a peer address. With a wildcard host, the port decides."""

@@ -10,7 +10,6 @@ from typing import Any
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
-from znoded.config.addresses import is_wildcard
 from znoded.zab_raft.core.errors import CommitConflict
 from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
 from znoded.zab_raft.core.node import Node
@@ -63,7 +62,7 @@ class Startup:
         self._handler = handler
         self._random_below = random_below
         self._on_outdated = on_outdated
-        #: A member with a wildcard address learns its own one in `enter`.
+        #: A member with a wildcard or loopback address learns its own one in `enter`.
         self.options = options
         #: While the member is being repaired.
         self.floor: LogEnd | None = None
@@ -101,7 +100,7 @@ class Startup:
         self._seed = self._recovered = None
         if recovered is not None:
             return recovered
-        if is_wildcard(self.options.own_address):
+        if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         table = self.options.table._replace(was_member=self.knows_cluster, given_up=self._given_up)
         decision = yield self.peers.enter_cell(seed.listed_in(table) if seed else table, self._met_cluster)
