@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import base64
+import shutil
+
+import pytest
+from kazoo.exceptions import KazooException
 
 from tests.container.entry_point import STAYING_ROOT, Container
 from tests.migrate.files import unpack
 from tests.net.twistd import TIMEOUT_S, client
 from tests.server_process import free_port
 from tests.support.waiting import wait_until
+from znoded.volume import KEEP_LOG_FILE
 
 
 def on_loopback(port):
@@ -37,6 +42,29 @@ def test_it_serves_zookeepers_volumes_and_stops_cleanly(tmp_path):
         assert server.wait(TIMEOUT_S) == 0
     stopped = container.run("healthcheck")
     assert (stopped.returncode, stopped.stderr) == (1, f"znoded: no answer from 127.0.0.1:{port}: Connection refused\n")
+
+
+def test_bitnamis_users_are_the_only_ones_who_reach_a_new_tree(tmp_path):
+    logins = {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": "app", "ZOO_SERVER_PASSWORDS": "secret"}
+    container = Container(tmp_path, on_loopback(port := free_port()) | logins)
+    with container.started(STAYING_ROOT):
+        with client(port, sasl_options={"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}) as zk:
+            zk.create("/kept")
+        with client(port) as zk, pytest.raises(KazooException):
+            zk.get("/kept")
+
+
+def test_a_log_that_was_imported_from_is_not_needed_again(tmp_path):
+    data_dir, log_dir, _ = unpack("3.9.5-snappy-fuzzy", tmp_path)
+    (data_dir / KEEP_LOG_FILE).touch()
+    volumes = {"ZOO_DATA_DIR": str(data_dir), "ZOO_DATA_LOG_DIR": str(log_dir)}
+    container = Container(tmp_path, on_loopback(port := free_port()) | volumes)
+    with container.started(STAYING_ROOT), client(port) as zk:
+        zk.create("/kept")
+        children = set(zk.get_children("/"))
+    shutil.rmtree(log_dir)
+    with container.started(STAYING_ROOT), client(port) as zk:
+        assert set(zk.get_children("/")) == children > {"kept", "zookeeper"}
 
 
 def test_a_member_without_a_quorum_is_healthy_and_does_not_serve(tmp_path):

@@ -12,6 +12,7 @@ from tests.migrate.files import unpack
 from tests.server_process import ROOT
 from znoded.config import load_zoo_cfg
 from znoded.container import ContainerError, probes, start, user, volumes
+from znoded.volume import KEEP_LOG_FILE
 
 THREE = "server.1=zoo1:2888:3888{0} server.2={1}:2888:3888{0}\n server.3=zoo3:2888:3888{0}\n"
 ANONYMOUS = "/var/lib/docker/volumes/" + "0f" * 32 + "/_data"
@@ -31,6 +32,9 @@ def root(tmp_path, monkeypatch):
     monkeypatch.setattr(volumes, "MOUNT_TABLE", str(root / "mountinfo"))
     monkeypatch.setattr(volumes, "FORMER_DATA_DIR", str(root / "former" / "data"))
     monkeypatch.setattr(volumes, "OTHER_IMAGES", (volumes.FORMER_DATA_DIR, f"{root}/other/*"))
+    for name in ("OTHER_DATA_DIRS", "OTHER_LOG_DIRS"):
+        monkeypatch.setattr(volumes, name, [(f"{root}{top}", below) for top, below in getattr(volumes, name)])
+    monkeypatch.setattr(volumes, "OTHER_CONF_DIRS", [f"{root}{path}" for path in volumes.OTHER_CONF_DIRS])
     return root
 
 
@@ -41,6 +45,8 @@ def configured(**variables):
 
 
 def mount(root, **sources):
+    for name in sources:
+        (root / name).mkdir(parents=True, exist_ok=True)
     lines = [f"1 1 8:1 {source} {root / name} rw - ext4 /dev/sda1 rw\n" for name, source in sources.items()]
     (root / "mountinfo").write_text("".join(lines))
 
@@ -104,13 +110,24 @@ def test_the_admin_server_can_be_switched_off():
     [
         ({"ZOO_MY_ID": "zoo1"}, "ZOO_MY_ID"),
         ({"ZOO_MY_ID": "4", "ZOO_SERVERS": THREE.format(";2181", "zoo2")}, "4 is not in"),
-        ({"ZOO_SERVERS": "zoo1:2888:3888,zoo2:2888:3888"}, "must have the form"),
+        ({"ZOO_SERVERS": "zoo1,zoo2"}, "must have the form"),
         ({"ZOO_SERVERS": "server.1=zoo1:2888:3888 zoo2:2888:3888"}, "must have the form"),
         ({"ZOO_SERVERS": "server.1=zoo1:2888:3888,server.2=zoo2:2888:3888"}, "server.1"),
         ({"ZOO_TICK_TIME": "soon"}, "tickTime"),
         ({"ZOO_CFG_EXTRA": "sslQuorum = true"}, "no blank"),
-        ({"ZOO_ENABLE_AUTH": "yes"}, "Bitnami"),
-        ({"ZOOKEEPER_SERVERS": "a:2888:3888;b:2888:3888"}, "Confluent"),
+        ({"ZOO_ENABLE_AUTH": "yes"}, "ZOO_ENABLE_AUTH needs ZOO_SERVER_USERS"),
+        ({"ZOO_ENABLE_AUTH": "1", "ZOO_SERVER_USERS": "a,b", "ZOO_SERVER_PASSWORDS": "c"}, "each user needs one"),
+        ({"ZOO_ENABLE_QUORUM_AUTH": "yes"}, "ZOO_QUORUM_LEARNER_USER"),
+        ({"ALLOW_ANONYMOUS_LOGIN": "no"}, "ALLOW_ANONYMOUS_LOGIN"),
+        ({"ZOO_TLS_CLIENT_ENABLE": "true"}, "from ZOO_TLS_CLIENT_ENABLE"),
+        ({"ZOO_TLS_CLIENT_ENABLE_FILE": "/nowhere"}, "ZOO_TLS_CLIENT_ENABLE_FILE: /nowhere cannot be read"),
+        ({"ZOOKEEPER_SECURE_CLIENT_PORT": "2182"}, "from ZOOKEEPER_SECURE_CLIENT_PORT"),
+        ({"ZOOKEEPER_AUTH_PROVIDER_MINE": "org.example.Mine"}, "from ZOOKEEPER_AUTH_PROVIDER_MINE"),
+        ({"ZOOKEEPER_SSL_NEW_SWITCH": "true"}, "ZOOKEEPER_SSL_NEW_SWITCH: not known"),
+        ({"ZOO_BIND_ADDRESS": "127.0.0.1"}, "ZOO_BIND_ADDRESS: not known"),
+        ({"ZOOKEEPER_CLIENT_PORT": "zk:2181"}, "ZOOKEEPER_CLIENT_PORT"),
+        ({"ZOOKEEPER_SERVERS": "a:2888;b:2888"}, "ZOOKEEPER_SERVERS"),
+        ({"ZOOKEEPER_SERVERS": "a:2888:3888;b:2888:3888", "ZOOKEEPER_WEIGHTS": "2;1"}, "from ZOOKEEPER_WEIGHTS"),
         ({"JVMFLAGS": "-Dzookeeper.authProvider.1=org.example.Mine"}, "not supported"),
     ],
 )
@@ -121,8 +138,8 @@ def test_a_refused_value_is_named_and_leaves_nothing_in_the_volumes(root, variab
 
 
 def test_a_variable_without_effect_is_logged(capsys):
-    configured(ZOO_LOG4J_PROP="INFO,ROLLINGFILE", ZOO_ENABLE_AUTH="no")
-    assert capsys.readouterr().err == "znoded: ZOO_ENABLE_AUTH has no effect\nznoded: ZOO_LOG4J_PROP has no effect\n"
+    configured(ZOO_LOG4J_PROP="INFO,ROLLINGFILE", ZOO_ENABLE_AUTH="no", ZOO_SSL="false", ZOO_TLS_CLIENT_AUTH="need")
+    assert capsys.readouterr().err == "znoded: ZOO_LOG4J_PROP has no effect\nznoded: ZOO_SSL has no effect\n"
 
 
 def test_files_that_exist_win_over_the_variables_and_the_log_says_so(root, capsys):
@@ -181,6 +198,9 @@ def test_zookeepers_log_is_imported_also_from_an_anonymous_volume(root, capsys):
     mount(root, data=NAMED, datalog=ANONYMOUS)
     put_zookeeper_data(root, "data", "datalog")
     assert configured().log.dir == str(root / "datalog")
+    assert (root / "data" / KEEP_LOG_FILE).exists()
+    (root / "data/log-location").touch()  # as version 0.4 left it
+    configured()
     assert "is not on a named volume" in capsys.readouterr().err
 
 

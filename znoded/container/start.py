@@ -9,10 +9,13 @@ from contextlib import ExitStack, suppress
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg.servers import WILDCARDS
-from znoded.config.zoo_cfg.sources import SCRIPTS
+from znoded.config.zoo_cfg.sources import JAAS_FILE, SCRIPTS
 from znoded.container import ContainerError, probes, user, volumes, warn
+from znoded.container.environment import Line
 from znoded.container.variables import FOR_ZOO_CFG, Variables
 from znoded.input_files import read_text
+from znoded.volume import KEEP_LOG_FILE
+from znoded.zab_raft.storage.log_location import LOCATION_FILE
 
 
 def prepare_server(options: list[str]) -> list[str]:
@@ -24,7 +27,9 @@ def prepare_server(options: list[str]) -> list[str]:
         return [f"--data-dir={volumes.FORMER_DATA_DIR}", "--client=tcp:2181", *options]
     for name in variables.unknown():
         warn(f"{name} has no effect")
-    user.leave_root(user.ZOOKEEPER, _volumes(variables))
+    os.environ.update(variables.flags())
+    user.leave_root(variables.user, _volumes(variables))
+    _provide_jaas(variables.jaas())
     with ExitStack() as undo:  # a refused value must not stay in a volume, where it would win over the corrected one
         path = _provide_zoo_cfg(variables, undo)
         config = _load(path, variables, undo)
@@ -40,14 +45,14 @@ def prepare_program(name: str, arguments: list[str]) -> None:
     if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
         user.leave_root(user.FORMER)
     elif name == "znoded":
-        user.leave_root(user.ZOOKEEPER, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
+        user.leave_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
     elif not _has_former_volume(variables):
         with suppress(OSError):  # it exists, or the server's start will find another place for it
             _create(_own_zoo_cfg(variables), _zoo_cfg_text(variables), ExitStack())
 
 
 def _volumes(variables: Variables) -> list[str]:
-    return [variables.data_dir, variables.data_log_dir, variables.log_dir]
+    return list(dict.fromkeys((variables.data_dir, variables.data_log_dir, *variables.own_dirs, variables.log_dir)))
 
 
 def _own_zoo_cfg(variables: Variables) -> str:
@@ -56,7 +61,7 @@ def _own_zoo_cfg(variables: Variables) -> str:
 
 def _has_former_volume(variables: Variables) -> bool:
     """Whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's."""
-    if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)):
+    if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)) or variables.protections():
         return False
     if any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir))):
         return False
@@ -66,8 +71,7 @@ def _has_former_volume(variables: Variables) -> bool:
 
 def _zoo_cfg_text(variables: Variables) -> str:
     stored = _stored_id(variables.data_dir)
-    has_log_dir = volumes.is_for_the_log(variables.data_log_dir, variables.data_dir)
-    return variables.zoo_cfg(variables.my_id() if stored is None else stored, has_log_dir)
+    return variables.zoo_cfg(variables.my_id() if stored is None else stored)
 
 
 def _stored_id(data_dir: str) -> int | None:
@@ -90,11 +94,20 @@ def _create(path: str, text: str, undo: ExitStack) -> None:
     undo.callback(os.unlink, path)
 
 
+def _provide_jaas(text: str) -> None:
+    """The passwords stay out of the volumes. Of all variables with flags `_JAVA_OPTIONS` is read last."""
+    if text:
+        path = os.path.join(probes.scratch_directory(), "jaas.conf")
+        with open(path, "w", encoding="utf-8", errors="surrogateescape") as file:
+            file.write(text)
+        os.environ["_JAVA_OPTIONS"] = f"{os.environ.get('_JAVA_OPTIONS', '')} -D{JAAS_FILE}={path}"
+
+
 def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
     """The path of zoo.cfg. As in ZooKeeper's image, one that exists wins over the variables."""
     path = _own_zoo_cfg(variables)
     if os.path.lexists(path):
-        _warn_of_overruled_variables(path, variables)
+        _check_overruled_variables(path, variables)
         return path
     text = _zoo_cfg_text(variables)
     with suppress(OSError):
@@ -111,12 +124,23 @@ def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
     return path
 
 
-def _warn_of_overruled_variables(path: str, variables: Variables) -> None:
-    with suppress(OSError, ContainerError):
-        if read_text(path).startswith(_zoo_cfg_text(variables)):
+def _check_overruled_variables(path: str, variables: Variables) -> None:
+    """The official image's variables yield to the file, as they do there. The others' protections must be in it."""
+    text = read_text(path, fallback="latin-1")
+    with suppress(ContainerError):
+        if text.startswith(_zoo_cfg_text(variables)):
             return
-    if given := [name for name in FOR_ZOO_CFG if variables.get(name)]:
-        warn(f"{path} exists, so it counts in place of {', '.join(given)}")
+    if lost := [line for line in variables.protections() if line.text not in text.splitlines()]:
+        raise ContainerError(
+            f"{path} exists and lacks {_origins(lost)}: remove the file, or put the settings into it and remove the "
+            "variables"
+        )
+    if given := [*filter(variables.get, FOR_ZOO_CFG), *(line.variable for line in variables.foreign_lines())]:
+        warn(f"{path} exists, so it counts in place of {', '.join(dict.fromkeys(given))}")
+
+
+def _origins(lines: Iterable[Line]) -> str:
+    return ", ".join(f"{line.key} from {line.variable}" for line in lines)
 
 
 def _load(path: str, variables: Variables, undo: ExitStack) -> Config:
@@ -132,7 +156,8 @@ def _load(path: str, variables: Variables, undo: ExitStack) -> Config:
     try:
         return load_zoo_cfg(path)[0]
     except ConfigError as error:
-        raise ContainerError(str(error)) from error
+        named = [line for line in variables.foreign_lines() if line.key in str(error)]
+        raise ContainerError(str(error) + (f"\n  ({_origins(named)})" if named else "")) from error
 
 
 def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None:
@@ -140,8 +165,8 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
     try:
         _create(path, f"{variables.my_id()}\n", undo)
     except FileExistsError:
-        if variables.get("ZOO_MY_ID") and _stored_id(data_dir) != variables.my_id():
-            warn(f"{path} exists, so it counts in place of ZOO_MY_ID, which differs")
+        if variables.get(variables.id_variable) and _stored_id(data_dir) != variables.my_id():
+            warn(f"{path} exists, so it counts in place of {variables.id_variable}, which differs")
     except OSError as error:
         raise ContainerError(
             f"user {os.geteuid()} cannot write to {data_dir}: {error.strerror}; give the volume to that user"
@@ -149,17 +174,32 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
 
 
 def _check_volumes(config: Config, variables: Variables) -> None:
-    """Never start empty beside a volume with data."""
+    """Never start empty beside a volume with data, nor put the log where it would be lost without the data."""
     used = [path for path in (config.data_dir, config.log.dir) if path]
-    if others := " and ".join(volumes.passed_over(used, (variables.data_dir, variables.data_log_dir))):
+    if others := " and ".join(volumes.passed_over(used, variables.own_dirs)):
         if not any(map(volumes.has_data, used)):
             raise ContainerError(
                 f"there is data in {others}, but the server would start empty in {config.data_dir}: mount that volume "
                 "there, or name it in ZOO_DATA_DIR and ZOO_DATA_LOG_DIR (in a zoo.cfg: dataDir and dataLogDir)"
             )
         warn(f"the data in {others} is not served: the server uses {' and '.join(used)}")
-    if config.log.dir and volumes.is_kept(config.data_dir) and not volumes.is_kept(config.log.dir):
-        warn(f"{config.log.dir} is not on a named volume, and the server cannot start without the log in it")
+    if not config.log.dir and (detached := volumes.detached_log(config.data_dir)):
+        raise ContainerError(
+            f"{config.data_dir} has ZooKeeper's snapshots, but its newest writes were in {detached}: mount the old "
+            "container's volume there, or a new one to go on without them"
+        )
+    if not volumes.is_kept(config.data_dir):
+        if unused := volumes.unused_volumes(used):
+            warn(
+                f"the data is in {config.data_dir}, which is not on a named volume, and {unused[0]} is not used: stop "
+                "the server and move the files there, or the next container starts without them"
+            )
+    elif config.log.dir and not volumes.is_kept(config.log.dir):
+        if os.path.exists(os.path.join(config.data_dir, LOCATION_FILE)):
+            warn(f"{config.log.dir} is not on a named volume, and the server cannot start without the log in it")
+        else:
+            with suppress(FileExistsError):
+                _create(os.path.join(config.data_dir, KEEP_LOG_FILE), "", ExitStack())
 
 
 def _listeners(config: Config) -> probes.Listeners:

@@ -9,6 +9,8 @@ from znoded.container import ContainerError, warn
 
 #: User and group of ZooKeeper's official image, which owns the volumes and the key stores that were made for it.
 ZOOKEEPER = (1000, 1000)
+#: Those of Bitnami's image.
+BITNAMI = (1001, 0)
 #: Those of the image of znoded 0.3.
 FORMER = (10001, 0)
 

@@ -1,14 +1,16 @@
-"""The `ZOO_*` variables of ZooKeeper's official image, and the zoo.cfg that they stand for."""
+"""The variables of ZooKeeper's official image, and the zoo.cfg that they stand for with Bitnami's and Confluent's."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 from znoded.config.addresses import is_port
 from znoded.config.values import shown
-from znoded.config.zoo_cfg.translation import is_on
-from znoded.container import ContainerError
+from znoded.config.zoo_cfg.sources import FLAG_VARIABLES
+from znoded.config.zookeeper_data import find_zookeeper_data
+from znoded.container import ContainerError, bitnami, confluent, user, volumes
+from znoded.container.environment import Environment, Line
 
 DIRECTORIES = {"ZOO_CONF_DIR": "/conf", "ZOO_DATA_DIR": "/data", "ZOO_DATA_LOG_DIR": "/datalog", "ZOO_LOG_DIR": "/logs"}
 #: Variable -> its key in zoo.cfg, and its default. A key without a value is left out.
@@ -23,54 +25,89 @@ KEYS = {
     "ZOO_ADMINSERVER_ENABLED": ("admin.enableServer", "true"),
     "ZOO_4LW_COMMANDS_WHITELIST": ("4lw.commands.whitelist", ""),
 }
-#: The variables that count only if there is no zoo.cfg yet.
+#: The official image's variables that count only if there is no zoo.cfg yet.
 FOR_ZOO_CFG = (*KEYS, "ZOO_SERVERS", "ZOO_CFG_EXTRA")
-_KNOWN = {*DIRECTORIES, *FOR_ZOO_CFG, "ZOO_MY_ID"}
-#: What Kubernetes sets for a Service, and the client port of ZooKeeper 3.4's image.
-_SERVICE_LINK = re.compile(r".*_(SERVICE_(HOST|PORT).*|PORT_[0-9]+_TCP.*)|ZOO(KEEPER)?_PORT")
-#: Switches of Bitnami's image. To ignore one would leave open what it closes.
-_FOREIGN_PROTECTION = re.compile(r"ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_(CLIENT|QUORUM)_ENABLE)")
-_SERVERS_EXAMPLE = "server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181"
+#: One setting in several images. The first variable that is set counts.
+_MY_ID = ("ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID")
+_PORT = ("ZOO_PORT", "ZOO_PORT_NUMBER", "ZOOKEEPER_CLIENT_PORT")
+_SERVERS = ("ZOO_SERVERS", "ZOOKEEPER_SERVERS")
+#: Kafka's image reads it, and compose files often give it to ZooKeeper too.
+_NO_PROTECTION = "ZOOKEEPER_SASL_ENABLED"
+_NO_ADMIN = "admin.enableServer=false"
 
 
 class Variables:
-    """A container's environment. An empty variable counts as absent."""
+    """What a container's environment and volumes say about its server. Raises ContainerError."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
-        self._environment = environment
-        self.conf_dir, self.data_dir, self.data_log_dir, self.log_dir = (
-            self.get(name) or default for name, default in DIRECTORIES.items()
-        )
+    def __init__(self, variables: Mapping[str, str]) -> None:
+        self._environment = environment = Environment(variables)
+        self.get = environment.get
+        conf_dir, data_dir, data_log_dir, self.log_dir = (self.get(name) or path for name, path in DIRECTORIES.items())
+        self.conf_dir = volumes.conf_dir(conf_dir)
+        #: The official image's two directories, which are not the server's if it uses another image's volume.
+        self.own_dirs = data_dir, data_log_dir
+        self.data_dir, self.data_log_dir = volumes.choose(data_dir, data_log_dir)
+        is_bitnami = any(map(environment.is_on, bitnami.PROTECTIONS)) or volumes.is_bitnamis(self.data_dir, data_dir)
+        self.user = user.BITNAMI if is_bitnami else user.ZOOKEEPER
 
-    def get(self, name: str) -> str:
-        """The value on one line, without the quotes that `- NAME="value"` in a compose file leaves around it."""
-        value = " ".join(self._environment.get(name, "").split())
-        return value[1:-1].strip() if re.fullmatch(r""""[^"]*"|'[^']*'""", value) else value
+    def _first(self, names: tuple[str, ...]) -> str:
+        return [*filter(self.get, names), names[0]][0]
+
+    @property
+    def id_variable(self) -> str:
+        """The variable with the number of this member."""
+        return self._first(_MY_ID)
 
     def my_id(self) -> int:
         """The number of this member. Raises ContainerError."""
-        text = self.get("ZOO_MY_ID") or "1"
+        text = self.get(self.id_variable) or "1"
         if not re.fullmatch("[0-9]{1,18}", text):
-            raise ContainerError(f"ZOO_MY_ID is {shown(text)}: it must be the N of this member's server.N")
+            raise ContainerError(f"{self.id_variable} is {shown(text)}: it must be the N of this member's server.N")
         return int(text)
 
-    def zoo_cfg(self, member: int, has_log_dir: bool) -> str:
+    def foreign_lines(self) -> list[Line]:
+        """What Bitnami's and Confluent's variables add to zoo.cfg. Raises ContainerError."""
+        has_zookeeper_data = find_zookeeper_data(self.data_dir, self.data_log_dir) is not None
+        lines = (*confluent.lines(self._environment), *bitnami.lines(self._environment, has_zookeeper_data))
+        return list({line.key: line for line in lines if line.value}.values())
+
+    def protections(self) -> list[Line]:
+        """Those of `foreign_lines` without which the server would be more open. Raises ContainerError."""
+        protects = self._environment.protects
+        return [line for line in self.foreign_lines() if protects(line.variable) or line.text == _NO_ADMIN]
+
+    def jaas(self) -> str:
+        """The text of a JAAS file, if the variables have logins. Raises ContainerError."""
+        return bitnami.jaas(self._environment)
+
+    def flags(self) -> dict[str, str]:
+        """The variables with JVM flags, without quotes around them. Raises ContainerError."""
+        return {name: value for name in FLAG_VARIABLES if (value := self.get(name))}
+
+    def zoo_cfg(self, member: int) -> str:
         """The text of zoo.cfg. Raises ContainerError."""
+        has_log_dir = volumes.is_for_the_log(self.data_log_dir, self.data_dir)
         values = {"dataDir": self.data_dir, "dataLogDir": self.data_log_dir if has_log_dir else ""}
-        values |= {key: self.get(name) or default for name, (key, default) in KEYS.items()}
-        port = self.get("ZOO_PORT") if is_port(self.get("ZOO_PORT")) else "2181"
-        servers, extra = self._servers() or [f"server.{member}=localhost:2888:3888;{port}"], self._extra()
+        values |= dict(KEYS.values())
+        if self.get("ZOOKEEPER_CLIENT_PORT") or self.get("ZOOKEEPER_SECURE_CLIENT_PORT"):
+            values["tickTime"] = "3000"  # Confluent's image leaves ZooKeeper's default
+        foreign = {line.key: line for line in self.foreign_lines()}
+        values |= {key: value for name, (key, _) in KEYS.items() if (value := self.get(name))}
+        port, servers, extra = self._port(), self._environment.server_lines(self._first(_SERVERS)), self._extra()
+        servers = servers or [f"server.{member}=localhost:2888:3888" + (port and f";{port}")]
         if not any(re.match(r"server\..*;.|clientPort=|secureClientPort=", line) for line in (*servers, *extra)):
             values["clientPort"] = port
-        lines = [f"{key}={value}" for key, value in values.items() if value]
-        return "".join(f"{line}\n" for line in (*lines, *servers, *extra))
+        lines = [f"{key}={value}" for key, value in values.items() if value and key not in foreign]
+        return "".join(f"{line}\n" for line in (*lines, *(line.text for line in foreign.values()), *servers, *extra))
 
-    def _servers(self) -> list[str]:
-        """Lines that name no server would make each container a standalone server with a tree of its own."""
-        lines = self.get("ZOO_SERVERS").split()
-        if lines and not (lines[0].startswith("server.") and all("=" in line[1:-1] for line in lines)):
-            raise ContainerError(f"ZOO_SERVERS is {shown(' '.join(lines))}: it must have the form {_SERVERS_EXAMPLE}")
-        return lines
+    def _port(self) -> str:
+        """The plain client port. Confluent's image opens none unless it is asked to."""
+        given = [name for name in _PORT if self.get(name)]
+        if self.get("ZOOKEEPER_SECURE_CLIENT_PORT") and "ZOOKEEPER_CLIENT_PORT" not in given:
+            return ""
+        if wrong := next((name for name in given if name != "ZOO_PORT" and not is_port(self.get(name))), None):
+            raise ContainerError(f"{wrong} is {shown(self.get(wrong))}: it must be a port")
+        return next(filter(is_port, map(self.get, given)), "2181")
 
     def _extra(self) -> list[str]:
         lines = self.get("ZOO_CFG_EXTRA").split()
@@ -78,16 +115,16 @@ class Variables:
             raise ContainerError("ZOO_CFG_EXTRA is split at blanks, so write KEY=VALUE with no blank around the =")
         return lines
 
-    def unknown(self) -> Iterator[str]:
+    def unknown(self) -> list[str]:
         """The variables that seem meant for the server and have no effect. Raises ContainerError if that is unsafe."""
-        for name in sorted(self._environment):
-            if not re.match("ZOO(KEEPER)?_", name) or name in _KNOWN or _SERVICE_LINK.fullmatch(name):
-                continue
-            if _FOREIGN_PROTECTION.fullmatch(name) and is_on(self.get(name)):
-                raise ContainerError(
-                    f"{name} is a variable of Bitnami's image and would protect nothing here: "
-                    "put ZooKeeper's own settings into ZOO_CFG_EXTRA or JVMFLAGS, and remove it"
-                )
-            if name == "ZOOKEEPER_SERVERS" and self.get(name) and not self.get("ZOO_SERVERS"):
-                raise ContainerError(f"{name} is a variable of Confluent's image: set ZOO_SERVERS and ZOO_MY_ID")
-            yield name
+        for name in (*FOR_ZOO_CFG, *_MY_ID, *_PORT, *_SERVERS):  # a variable is known once it has been asked for
+            self.get(name)
+        self.foreign_lines()
+        self.jaas()
+        names = list(self._environment.unused())
+        if unsafe := [name for name in names if name != _NO_PROTECTION and self._environment.protects(name)]:
+            raise ContainerError(
+                f"{', '.join(unsafe)}: not known, and the name suggests a protection. Put ZooKeeper's own setting "
+                "into ZOO_CFG_EXTRA or JVMFLAGS, and remove the variable"
+            )
+        return names

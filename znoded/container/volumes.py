@@ -1,4 +1,4 @@
-"""Which directories outlive the container, and which hold data that a start would pass over."""
+"""Which directories the server uses, which outlive the container, and which hold data that a start would pass over."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import glob
 import os
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 
 from znoded.config.znoded_data import is_znoded_directory
+from znoded.config.zoo_cfg.sources import SCRIPTS
 from znoded.config.zookeeper_data import find_zookeeper_data
 
 MOUNT_TABLE = "/proc/self/mountinfo"
@@ -15,21 +17,86 @@ MOUNT_TABLE = "/proc/self/mountinfo"
 FORMER_DATA_DIR = "/var/lib/znoded/data"
 #: Where that image and those of Bitnami, Confluent and wurstmeister keep data.
 OTHER_IMAGES = (FORMER_DATA_DIR, "/bitnami/zookeeper/data", "/var/lib/zookeeper/*", "/opt/zookeeper*/data")
+#: Those three images again: the highest directory at which a volume is mounted for them, and the path from there.
+OTHER_DATA_DIRS = (
+    *(("/bitnami", "zookeeper/data"), ("/var/lib/zookeeper", "data")),
+    *(("/opt/zookeeper*", "data"), ("/var/lib/zookeeper", "")),
+)
+OTHER_LOG_DIRS = (("/var/lib/zookeeper", "log"),)
+OTHER_CONF_DIRS = ("/opt/bitnami/zookeeper/conf", "/opt/zookeeper*/conf")
 #: Docker, Podman and containerd name a volume that nobody asked for by 64 random digits.
 _ANONYMOUS = re.compile(r"/[0-9a-f]{64}(/_data)?$")
 
 
-def is_kept(path: str) -> bool:
-    """Whether a directory is on a named volume or a bind mount, which the next container gets too."""
-    try:
-        with open(MOUNT_TABLE, errors="surrogateescape") as table:
-            sources = {row[4].replace(r"\040", " "): row[3] for row in map(str.split, table)}
-    except FileNotFoundError:
-        return False
+def _mount_of(path: str) -> tuple[str, str]:
+    """The mount point that a path is under, and its source."""
+    sources = {}
+    with suppress(FileNotFoundError), open(MOUNT_TABLE, errors="surrogateescape") as table:
+        sources = {row[4].replace(r"\040", " "): row[3] for row in map(str.split, table)}
     path = os.path.realpath(path)
     while path != "/" and path not in sources:
         path = os.path.dirname(path)
-    return path != "/" and not _ANONYMOUS.search(sources[path])
+    return path, sources.get(path, "")
+
+
+def is_kept(path: str) -> bool:
+    """Whether a directory is on a named volume or a bind mount, which the next container gets too."""
+    point, source = _mount_of(path)
+    return point != "/" and not _ANONYMOUS.search(source)
+
+
+def _mounted(patterns: Iterable[tuple[str, str]]) -> list[str]:
+    """The directories of other images that are on a volume which was mounted for them."""
+    places = (
+        (root, os.path.normpath(f"{root}/{below}")) for each, below in patterns for root in sorted(glob.glob(each))
+    )
+    return [path for root, path in places if f"{_mount_of(path)[0]}/".startswith(f"{os.path.realpath(root)}/")]
+
+
+def conf_dir(own: str) -> str:
+    """The directory with zoo.cfg and the scripts beside it: another image's if only that has any."""
+    places = (own, *(path for pattern in OTHER_CONF_DIRS for path in sorted(glob.glob(pattern))))
+    names = ("zoo.cfg", *SCRIPTS)
+    return next((path for name in names for path in places if os.path.lexists(os.path.join(path, name))), own)
+
+
+def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
+    """The data directory and the log directory, given this image's. Data stays where it is; new data must be kept."""
+    others, log_dirs = _mounted(OTHER_DATA_DIRS), [log_dir, *_mounted(OTHER_LOG_DIRS)]
+    with_log = [path for path in log_dirs if os.path.isdir(os.path.join(path, "znoded"))]
+    if in_use := [*filter(has_data, (data_dir, *others)), *filter(is_znoded_directory, log_dirs)]:
+        chosen = in_use[0] if len(in_use) == 1 else data_dir  # which of several is meant is for the operator to say
+    else:
+        chosen = next(filter(is_kept, (data_dir, *others, *(() if with_log else log_dirs))), data_dir)
+    if chosen in others:
+        return chosen, [*with_log, *filter(has_data, log_dirs), *filter(is_kept, log_dirs), chosen][0]
+    return chosen, log_dir if chosen == data_dir else chosen
+
+
+def detached_log(data_dir: str) -> str:
+    """Where ZooKeeper kept the logs for the snapshots in `data_dir`, if no volume is mounted there; else empty.
+
+    Confluent's image has an anonymous volume there, which Compose does not hand on to another image.
+    """
+    if find_zookeeper_data(data_dir) and not (is_znoded_directory(data_dir) or _has_logs(data_dir)):
+        for root, below in OTHER_LOG_DIRS:
+            if os.path.dirname(data_dir) == root and not _mounted([(root, below)]):
+                return os.path.join(root, below)
+    return ""
+
+
+def _has_logs(path: str) -> bool:
+    return bool(glob.glob("version-2/log.*", root_dir=path))
+
+
+def is_bitnamis(path: str, own: str) -> bool:
+    """Whether the data directory was chosen for being that of Bitnami's image."""
+    return path != own and path in _mounted(OTHER_DATA_DIRS[:1])
+
+
+def unused_volumes(used: Iterable[str]) -> list[str]:
+    """The data directories of other images that the next container would get, and this one does not use."""
+    return [path for path in _mounted(OTHER_DATA_DIRS) if is_kept(path) and path not in used]
 
 
 def is_for_the_log(log_dir: str, data_dir: str) -> bool:
@@ -37,9 +104,11 @@ def is_for_the_log(log_dir: str, data_dir: str) -> bool:
 
     Many mount only the data directory. The log then goes there too, or the next container would find it gone.
     """
+    if log_dir == data_dir:
+        return False
     if find_zookeeper_data(log_dir):
         return True
-    if glob.glob("version-2/log.*", root_dir=data_dir):
+    if _has_logs(data_dir):
         return False
     return is_kept(log_dir) or not is_kept(data_dir)
 
@@ -52,5 +121,9 @@ def has_data(path: str) -> bool:
 def passed_over(used: Iterable[str], candidates: Iterable[str]) -> list[str]:
     """The directories that hold data and are not `used`, among `candidates` and those of other images."""
     in_use = {os.path.realpath(path) for path in used}
-    places = [*candidates, *(path for pattern in OTHER_IMAGES for path in sorted(glob.glob(pattern)))]
+    places = [
+        *candidates,
+        *_mounted(OTHER_DATA_DIRS),
+        *(path for pattern in OTHER_IMAGES for path in sorted(glob.glob(pattern))),
+    ]
     return [path for path in dict.fromkeys(places) if os.path.realpath(path) not in in_use and has_data(path)]

@@ -21,7 +21,8 @@ SCRIPTS = ("environment", "zookeeper-env.sh", "java.env")
 #: The variables that end up on the server's command line. Of two flags for one property the later counts.
 FLAG_VARIABLES = (
     *("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPTS"),
-    *("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS", "EXTRA_ARGS", "PULSAR_EXTRA_OPTS"),
+    *("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS"),
+    *("KAFKA_OPTS", "EXTRA_ARGS", "PULSAR_EXTRA_OPTS"),
     *("SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"),
 )
 #: ZooKeeper makes a key of zoo.cfg a system property with the prefix, so it takes these from JVM flags only.

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.volume import contents_of
+from znoded.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.files import Files
@@ -47,6 +47,8 @@ def separate_log(
     location = _read(location_path)
     if location is None:
         if log_dir is None or os.path.realpath(log_dir) == os.path.realpath(data_path):
+            return None
+        if os.path.exists(os.path.join(data_path, KEEP_LOG_FILE)):
             return None
         if initialised or contents_of(os.path.join(data_path, "log")):
             log.warn(

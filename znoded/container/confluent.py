@@ -1,0 +1,46 @@
+"""The `ZOOKEEPER_*` variables of Confluent's image."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from znoded.container.environment import Environment, Line
+
+_OF_TLS = """clientAuth keyStore.location keyStore.password keyStore.type trustStore.location trustStore.password
+    trustStore.type enabledProtocols ciphersuites context.supplier.class hostnameVerification clientHostnameVerification
+    crl ocsp protocol handshakeDetectionTimeoutMillis"""
+_OTHERS = """tickTime initLimit syncLimit globalOutstandingLimit preAllocSize snapCount traceFile maxClientCnxns
+    clientPortAddress minSessionTimeout maxSessionTimeout autopurge.snapRetainCount autopurge.purgeInterval syncEnabled
+    electionAlg leaderServes cnxTimeout forceSync jute.maxbuffer fsync.warningthresholdms skipACL quorumListenOnAllIPs
+    clientCnxnSocket serverCnxnSocket serverCnxnFactory secureClientPort secureClientPortAddress client.portUnification
+    sslQuorum ssl.authProvider X509AuthenticationProvider.superUser 4lw.commands.whitelist audit.enable
+    admin.enableServer admin.serverAddress admin.serverPort admin.idleTimeout admin.commandURL admin.forceHttps
+    admin.needClientAuth sessionRequireClientSASLAuth requireClientAuthScheme allowSaslFailedClients jaasLoginRenew
+    enforce.auth.enabled enforce.auth.schemes quorum.auth.enableSasl quorum.auth.learnerRequireSasl
+    quorum.auth.serverRequireSasl quorum.auth.learner.saslLoginContext quorum.auth.server.saslLoginContext
+    kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal maxCnxns"""
+
+
+def _letters(name: str) -> str:
+    """What a variable has in common with its key. Confluent's image spells OCSP as OCPS."""
+    return re.sub("[_.]", "", name.lower()).replace("ocps", "ocsp")
+
+
+_KEYS = {
+    _letters(key): key
+    for key in (*_OTHERS.split(), *(f"{tls}.{key}" for tls in ("ssl", "ssl.quorum") for key in _OF_TLS.split()))
+}
+
+
+def lines(environment: Environment) -> Iterator[Line]:
+    """All but the servers, the member's number and the plain client port."""
+    for name in environment.names("ZOOKEEPER_"):
+        letters = _letters(name.removeprefix("ZOOKEEPER_"))
+        if key := _KEYS.get(letters):
+            yield environment.line(name, key)
+        elif letters.startswith("authprovider"):
+            yield environment.line(name, f"authProvider.{letters.removeprefix('authprovider')}")
+    for name, key in ("ZOOKEEPER_GROUPS", "group"), ("ZOOKEEPER_WEIGHTS", "weight"):
+        for number, value in enumerate(environment.get(name).split(";"), 1):
+            yield Line(name, f"{key}.{number}", value.strip())
