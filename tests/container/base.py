@@ -10,6 +10,10 @@ import re
 import shutil
 import subprocess
 import sys
+import tarfile
+import tomllib
+from collections.abc import Iterator
+from contextlib import suppress
 
 from tests.server_process import ROOT
 
@@ -47,11 +51,22 @@ def _make_base() -> None:
 
 
 def _download_wheels() -> None:
+    """Kerberos' libraries come as sources, with the wheels that their builds ask for."""
     setup = configparser.ConfigParser()
     setup.read(ROOT / "setup.cfg")
-    wanted = f"{setup['options']['install_requires']}\n{setup['options.extras_require']['backup']}".splitlines()
-    pip = [sys.executable, "-m", "pip", "download", "--only-binary=:all:", f"--python-version={PYTHON}"]
-    run(*pip, f"--dest={WHEELS}", "setuptools", "wheel", *filter(None, wanted))
+    extras = setup["options.extras_require"]
+    download = [sys.executable, "-m", "pip", "download", f"--dest={WHEELS}"]
+    run(*download, "--no-deps", "--no-binary=gssapi,pykerberos,pure-sasl", *extras["kerberos"].split())
+    wanted = f"{setup['options']['install_requires']}\n{extras['backup']}".splitlines()
+    wanted += ["setuptools", "wheel", "decorator", *_build_requirements()]  # gssapi imports decorator
+    run(*download, "--only-binary=:all:", f"--python-version={PYTHON}", *filter(None, wanted))
+
+
+def _build_requirements() -> Iterator[str]:
+    for path in WHEELS.glob("*.tar.gz"):
+        with tarfile.open(path) as sources, suppress(KeyError):
+            project = sources.extractfile(f"{path.name.removesuffix('.tar.gz')}/pyproject.toml")
+            yield from tomllib.load(project)["build-system"]["requires"]
 
 
 if __name__ == "__main__":

@@ -32,14 +32,23 @@ def buildah(router, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def image(buildah, checkout):
+def build(buildah, checkout):
     assert f"debian:{SUITE}-slim" in DOCKERFILE.read_text()
     base = run(*buildah, "from", "scratch")
     run(*buildah, "add", base, BASE, "/")
     run(*buildah, "commit", base, "localhost/base")
-    options = [f"--volume={WHEELS}:/mnt:ro", "--build-arg=BASE=localhost/base", f"--file={DOCKERFILE}"]
-    run(*buildah, *BUILD, *options, "--tag=localhost/znoded", checkout)
-    return "localhost/znoded"
+
+    def build(tag, *more):
+        options = [f"--volume={WHEELS}:/mnt:ro", "--build-arg=BASE=localhost/base", f"--file={DOCKERFILE}"]
+        run(*buildah, *BUILD, *options, *more, f"--tag={tag}", checkout)
+        return tag
+
+    return build
+
+
+@pytest.fixture(scope="module")
+def image(build):
+    return build("localhost/znoded")
 
 
 def files_of(buildah, image):
@@ -59,6 +68,33 @@ def test_the_image_has_no_checkout(buildah, image):
     files = files_of(buildah, image)
     assert [name for name in files if name.startswith("source/") or name.endswith("setup.cfg")] == []
     assert [name for name, path in files.items() if PRIVATE_TEXT.encode() in path.read_bytes()] == []
+
+
+def test_the_image_builds_with_kerberos_and_has_no_compiler(buildah, build):
+    image = build("localhost/kerberos", "--build-arg=EXTRAS=kerberos")
+    inside = [*buildah, "run", "--isolation=chroot", run(*buildah, "from", "--pull-never", image), "--"]
+    script = "import gssapi, kerberos, puresasl.client; print(gssapi.Name('zk@A', gssapi.NameType.kerberos_principal))"
+    assert run(*inside, "/opt/znoded/bin/python", "-c", script) == "zk@A"
+    assert "usr/bin/gcc" not in run(*inside, "find", "/usr/bin")
+
+
+@pytest.mark.parametrize(("mounted", "user"), [("/bitnami", "0"), ("/var/lib/zookeeper/data", "1000")])
+def test_the_next_container_has_what_was_written_to_another_images_volume(
+    buildah, image, router, tmp_path, mounted, user
+):
+    host, volume = router.hosts[0], tmp_path / "volume"
+    volume.mkdir()
+    os.chown(volume, int(user), 0)
+    for version in (0, 1):
+        container = run(*buildah, "from", "--pull-never", image)
+        options = ["--isolation=chroot", f"--user={user}", f"--volume={volume}:{mounted}", "--env=ZOO_PORT_NUMBER=2182"]
+        command = [*host.enter, *buildah, "run", *options, container, "--", "/docker-entrypoint.sh"]
+        with running(command, tmp_path, tmp_path / "log") as process:
+            with client(2182, host.ip) as zk:
+                zk.ensure_path("/kept")
+                assert zk.set("/kept", b"").version == version + 1
+            os.kill(last_descendant(process.pid), signal.SIGTERM)
+            assert process.wait(TIMEOUT_S) == 0
 
 
 def last_descendant(pid):
