@@ -17,15 +17,18 @@ from tests.server_process import ServerProcess, free_port
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
 from znoded.cli.admin_client import AdminError, admin_client
+from znoded.cli.migrate_member import Member
 from znoded.command import main
 from znoded.migrate.in_place.edits import with_private_port, without_client_ports
+from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.plan import make_plan
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
-from znoded.migrate.in_place.steps import Action, Step
-from znoded.migrate.in_place.work_dir import WorkDir
+from znoded.migrate.in_place.steps import Action, Cluster, Step, next_step
+from znoded.migrate.in_place.work_dir import Mark, WorkDir
+from znoded.tree.migration.board import Board
 
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 
@@ -124,18 +127,23 @@ def test_an_edited_file_without_its_plan_is_refused(run, tmp_path, option):
     assert (status, "has no plan" in output, contents(tmp_path)) == (1, True, before), output
 
 
-def test_an_export_that_fails_says_that_the_cluster_is_frozen(run):
+@pytest.mark.parametrize(
+    ("step", "problem"),
+    [(Step(Action.EXPORT, "exporting"), "No space left"), (Step(Action.WAIT, "waiting"), "waiting: not done within")],
+)
+def test_an_undo_that_fails_and_cannot_thaw_the_cluster_says_that_it_is_frozen(run, tmp_path, step, problem):
+    assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
+    WorkDir(tmp_path / "znoded").record(Mark.AGREED)
     with (
-        patch("znoded.cli.migrate_run.next_step", return_value=Step(Action.EXPORT, "exporting")),
-        patch("znoded.cli.migrate_run.take_step", return_value={"zxid": 9}),
-        patch(
-            "znoded.cli.migrate_member.admin_client", return_value=MagicMock(**{"json.return_value": {"cluster": None}})
-        ),
+        patch("znoded.cli.migrate_run.next_step", lambda *seen: next_step(*seen) if seen[0].failures else step),
+        patch.object(Member, "answers", return_value=True),
+        patch.object(Member, "cluster", return_value=Cluster("frozen", 9, False, Board(1, is_undoing=True))),
+        patch("znoded.cli.migrate_member.admin_client", return_value=MagicMock()),
         patch.object(OldFiles, "import_export", side_effect=OSError(errno.ENOSPC, "No space left")),
     ):
-        status, output = run(*COMMANDS, "--yes")
+        status, output = run(*COMMANDS, "--yes", "--undo", "--command-timeout", "10ms")
     assert status == 1
-    assert all(text in output for text in ("No space left", "FROZEN", "export --live --abort --admin")), output
+    assert all(text in output for text in (problem, "FROZEN", "export --live --abort --admin")), output
 
 
 @pytest.mark.usefixtures("run")
@@ -209,6 +217,8 @@ def test_a_member_opens_its_ports_only_when_they_are_handed_over_and_remembers_t
             with pytest.raises(AdminError, match="cannot take over"):
                 post("take-ports")
         assert open_ports() == [False, False]
+        post("take-ports")
+        (member.data_dir / PORTS_TAKEN).unlink()
         post("take-ports")
         member.kill()
         start()

@@ -9,8 +9,10 @@ import javaproperties
 import pytest
 
 from tests.support.ports import free_ports
-from znoded.config import load_toml
+from znoded.config import ConfigError, load_toml, load_zoo_cfg
 from znoded.config.old_ensemble import read_ensemble
+from znoded.config.zookeeper_data import FENCE
+from znoded.migrate.data_dir import ZooKeeperDirectory
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.edits import with_private_port, without_client_ports
 from znoded.migrate.in_place.old_files import OldFiles
@@ -135,10 +137,57 @@ def test_an_export_replaces_the_data_and_deletes_nothing(plan_of, work_dir, tmp_
     files = OldFiles(plan_of(f"clientPort=2181\ndataLogDir={log_folder.parent}\n{LINES}"), work_dir)
     (log_folder / "log.1").write_text("txns")
     (tmp_path / "1" / "version-2" / "snapshot.9").write_text("old")
-    assert files.exported_zxid is None
+    assert (files.first_zxid, files.last_zxid) == (9, 9)
     files.import_export(0x4200000001, [b"new ", b"tree"])
-    assert ([path.read_text() for path in files.data_files], files.exported_zxid) == (["new tree"], 0x4200000001)
+    assert ([path.read_text() for path in files.data_files], files.first_zxid) == (["new tree"], 0x4200000001)
     assert {path.read_text() for path in tmp_path.glob("*/version-2.before-znoded-*/*")} == {"txns", "old"}
+    (tmp_path / "1" / "version-2" / "snapshot.4300000000").touch()
+    assert files.last_zxid == 0x4200000001
+    (log_folder / "log.4300000001").touch()
+    assert (files.first_zxid, files.last_zxid) == (0x4200000001, 0x4300000001)
+
+
+def test_the_files_are_judged_by_what_they_contain(plan_of, work_dir, tmp_path):
+    files, zoo_cfg = OldFiles(plan_of(f"clientPort=2181\n{LINES}"), work_dir), tmp_path / "1" / "zoo.cfg"
+    original = zoo_cfg.read_text()
+    for text in (original, f"# rendered anew\n{original}"):
+        files.edit()
+        assert (files.is_edited, files.is_original) == (True, False)
+        zoo_cfg.write_text(text)
+        assert (files.is_edited, files.is_original) == (False, False)
+    files.edit()
+    assert (work_dir.path / "saved" / "zoo.cfg.replaced").read_text() == text
+    files.restore()
+    assert (files.is_edited, files.is_original, zoo_cfg.read_text()) == (False, True, original)
+
+
+@pytest.mark.parametrize("left", ["data/version-2", "log/version-2", "myid.before-znoded"])
+def test_any_trace_of_the_fence_stops_a_start_from_zoo_cfg_until_zookeeper_is_enabled(
+    plan_of, work_dir, tmp_path, left
+):
+    (tmp_path / "log").mkdir()
+    plan = plan_of(f"clientPort=2181\ndataLogDir={tmp_path}/log\n{LINES}")
+    files, myid = OldFiles(plan, work_dir), tmp_path / "1" / "myid"
+    files.fence()
+    files.disable()
+    assert (files.is_disabled, files.is_enabled, files.data_files) == (True, False, [])
+    traces = {
+        "data/version-2": tmp_path / "1" / "version-2" / FENCE,
+        "log/version-2": tmp_path / "log" / "version-2" / FENCE,
+        "myid.before-znoded": myid.with_name("myid.before-znoded"),
+    }
+    for name in traces.keys() - {left}:
+        traces[name].unlink()
+    myid.write_text("1")
+    assert (files.is_disabled, files.is_enabled) == (False, False)
+    for overrides in ({}, {"data_dir": str(tmp_path / "new")}):
+        with pytest.raises(ConfigError, match="would be empty or outdated"):
+            load_zoo_cfg(plan.zoo_cfg, overrides)
+    with pytest.raises(MigrationError, match="would be empty or outdated"):
+        ZooKeeperDirectory(*plan.directories).load()
+    myid.unlink()
+    files.enable()
+    assert (files.is_enabled, load_zoo_cfg(plan.zoo_cfg)[0].member) == (True, 1)
 
 
 def test_a_server_is_dialled_by_the_name_that_the_others_have_for_it(plan_of):

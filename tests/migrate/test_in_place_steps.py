@@ -6,16 +6,34 @@ from dataclasses import replace
 
 import pytest
 
-from znoded.migrate.in_place.steps import Action, Cluster, Listens, Machine, Stage, next_step
+from znoded.migrate.in_place.steps import (
+    FREEZE_KEY,
+    Action,
+    Cluster,
+    Freeze,
+    Listens,
+    Machine,
+    Stage,
+    freeze_of,
+    next_step,
+)
 from znoded.tree.migration.board import Board
 
 MODES = {1: "leader", 2: "follower", 3: "observer"}
+MOVED = {"zookeeper": Listens.PRIVATE, "has_ports": True, "is_edited": True, "is_original": False}
+FENCED = MOVED | {"zookeeper": Listens.NOWHERE, "is_disabled": True, "is_enabled": False, "has_data": False}
+EXPORTED = FENCED | {"has_data": True, "first_zxid": 9}
+STARTED = MOVED | {"first_zxid": 9}
 
 
-def action(server, stages, phase="following", is_undo=False, turn=None, **seen):
+def step(server, stages, phase="following", is_undo=False, turn=None, freeze=Freeze.FOREIGN, **seen):
     machine = replace(Machine(server, MODES, Listens.PUBLIC, member_runs=True, has_agreed=True), **seen)
-    cluster = phase and Cluster(phase, 9, True, Board(5, is_undo, turn, dict(enumerate(stages, 1))))
-    return next_step(machine, cluster, is_undo).action
+    board = Board(5, is_undo, turn, dict(enumerate(stages, 1)) | {FREEZE_KEY: freeze})
+    return next_step(machine, phase and Cluster(phase, 9, True, board), is_undo)
+
+
+def action(*arguments, **seen):
+    return step(*arguments, **seen).action
 
 
 @pytest.mark.parametrize(
@@ -27,7 +45,8 @@ def action(server, stages, phase="following", is_undo=False, turn=None, **seen):
     ],
 )
 def test_one_machine_takes_the_turn_and_the_leader_last(stages, chosen):
-    assert [server for server in MODES if action(server, stages) is Action.SET_BOARD] == chosen
+    seen = {server: MOVED if stage is Stage.MOVED else {} for server, stage in enumerate(stages, 1)}
+    assert [server for server in MODES if action(server, stages, **seen[server]) is Action.SET_BOARD] == chosen
 
 
 @pytest.mark.parametrize("mode", ["", "not serving"])
@@ -45,12 +64,87 @@ def test_zookeeper_is_not_stopped_for_a_cluster_that_never_followed_it():
 
 
 def test_the_freeze_waits_for_every_machine_and_zookeeper_for_every_export():
-    stopped = {"is_undo": True, "zookeeper": Listens.NOWHERE, "is_disabled": True}
-    assert action(1, [Stage.STANDBY, Stage.STANDBY, Stage.MOVED], "own", **stopped) is Action.WAIT
-    assert action(1, [Stage.STANDBY] * 3, "own", exported_zxid=9, **stopped) is Action.EXPORT
-    assert action(1, [Stage.STANDBY] * 3, "frozen", exported_zxid=8, **stopped) is Action.EXPORT
-    assert action(1, [Stage.EXPORTED, Stage.EXPORTED, Stage.STANDBY], "frozen", **stopped) is Action.WAIT
-    assert action(1, [Stage.EXPORTED] * 3, "frozen", **stopped) is Action.RESTART_ZOOKEEPER
+    def undo(stages, phase, seen, server=1):
+        return action(server, stages, phase, is_undo=True, freeze=Freeze.PLANNED, **seen)
+
+    assert undo([Stage.STANDBY, Stage.STANDBY, Stage.MOVED], "own", FENCED) is Action.WAIT
+    assert undo([Stage.STANDBY] * 3, "own", FENCED | {"unattended": [3]}) is Action.WAIT
+    assert [undo([Stage.STANDBY] * 3, "own", FENCED, server) for server in (1, 2)] == [Action.FREEZE, Action.WAIT]
+    assert undo([Stage.STANDBY] * 3, "frozen", FENCED) is Action.EXPORT
+    assert undo([Stage.STANDBY] * 3, "frozen", EXPORTED | {"first_zxid": 8}) is Action.SET_DATA_ASIDE
+    assert undo([Stage.EXPORTED, Stage.EXPORTED, Stage.STANDBY], "frozen", EXPORTED) is Action.WAIT
+    assert undo([Stage.EXPORTED] * 3, "frozen", EXPORTED) is Action.ENABLE_ZOOKEEPER
+    assert undo([Stage.EXPORTED] * 3, "frozen", STARTED | {"zookeeper": Listens.NOWHERE}) is Action.RESTART_ZOOKEEPER
+
+
+def test_the_cutover_waits_for_a_command_on_every_machine_to_fence_its_zookeeper():
+    assert action(1, [Stage.MOVED] * 3, **MOVED) is Action.CUT_OVER
+    assert action(1, [Stage.MOVED] * 3, unattended=[2], **MOVED) is Action.WAIT
+
+
+@pytest.mark.parametrize(
+    ("stages", "phase", "is_undo", "seen"),
+    [
+        ([Stage.MOVED] * 3, "following", False, MOVED),
+        ([Stage.MOVED] * 3, "following", True, MOVED | {"zookeeper": Listens.NOWHERE}),
+        ([Stage.STANDBY] * 3, "own", True, FENCED),
+        ([Stage.EXPORTED] * 3, "frozen", True, EXPORTED),
+    ],
+)
+def test_a_file_that_was_put_back_is_edited_again_whatever_the_stage(stages, phase, is_undo, seen):
+    assert action(1, stages, phase, is_undo, **seen | {"is_edited": False}) is Action.EDIT_FILES
+
+
+def test_a_zookeeper_that_has_its_ports_again_after_a_reboot_gets_another_turn():
+    rebooted = {"has_ports": True, "member_runs": False, "is_original": False}
+    assert action(1, [], None, **rebooted) is Action.FORGET_PORTS
+    assert action(1, [], None, **rebooted | {"has_ports": False}) is Action.START_MEMBER
+    assert step(1, [Stage.MOVED] * 3, is_original=False).board.stages[1] == Stage.AGREED
+
+
+def test_a_turn_that_began_long_ago_stops_no_server_that_the_quorum_needs():
+    down = {"modes": MODES | {2: ""}, "turn": 1}
+    assert action(1, [Stage.AGREED] * 3, **down) is action(1, [Stage.MOVED] * 3, is_undo=True, **down | MOVED)
+    assert action(1, [Stage.AGREED] * 3, **down) is Action.WAIT
+    assert action(1, [Stage.AGREED] * 3, zookeeper=Listens.NOWHERE, **down) is Action.EDIT_FILES
+
+
+def test_a_turn_that_fails_gives_the_ports_to_their_last_owner_or_else_to_the_member():
+    down = MOVED | {"zookeeper": Listens.NOWHERE, "has_ports": False, "turn": 1}
+    restored = down | {"is_edited": False, "is_original": True}
+    assert action(1, [Stage.AGREED] * 3, failures=1, **down) is Action.RESTORE_FILES
+    assert action(1, [Stage.AGREED] * 3, failures=1, **restored) is Action.RESTART_ZOOKEEPER
+    assert action(1, [Stage.AGREED] * 3, failures=2, **restored) is Action.TAKE_PORTS
+    assert action(1, [Stage.AGREED] * 3, failures=2, **down | {"has_ports": True}) is Action.GIVE_UP
+    assert action(1, [Stage.MOVED] * 3, is_undo=True, failures=1, **restored) is Action.TAKE_PORTS
+
+
+def test_a_failed_undo_thaws_only_when_every_export_is_fenced_and_none_has_served():
+    def failed(stages, freeze, seen):
+        return step(1, stages, "frozen", is_undo=True, freeze=freeze, failures=1, **seen)
+
+    exported, fenced = [Stage.EXPORTED] * 3, [Stage.STANDBY] * 3
+    assert failed(exported, Freeze.FOREIGN, STARTED).action is Action.GIVE_UP
+    assert freeze_of(failed(exported, Freeze.PLANNED, STARTED).board) is Freeze.CALLED_OFF
+    assert failed(exported, Freeze.CALLED_OFF, STARTED).action is Action.STOP_ZOOKEEPER
+    assert failed(exported, Freeze.CALLED_OFF, EXPORTED).board.stages[1] == Stage.STANDBY
+    assert freeze_of(failed(exported, Freeze.CALLED_OFF, EXPORTED | {"last_zxid": 10}).board) is Freeze.SERVED
+    assert failed(exported, Freeze.SERVED, EXPORTED).action is Action.GIVE_UP
+    assert failed([*fenced[1:], Stage.EXPORTED], Freeze.CALLED_OFF, EXPORTED).action is Action.WAIT
+    assert freeze_of(failed(fenced, Freeze.CALLED_OFF, EXPORTED).board) is Freeze.THAWING
+    assert failed(fenced, Freeze.THAWING, EXPORTED).action is Action.THAW
+
+
+@pytest.mark.parametrize(("observers", "then"), [((), Action.WAIT), ((3,), Action.STOP_ZOOKEEPER)])
+def test_servers_that_have_started_run_on_if_they_can_have_a_quorum_without_the_one_that_failed(observers, then):
+    stages = [Stage.EXPORTED, Stage.STANDBY, Stage.EXPORTED]
+    assert action(1, stages, "frozen", True, freeze=Freeze.CALLED_OFF, observers=observers, **STARTED) is then
+
+
+def test_the_command_without_undo_calls_off_the_freeze_of_an_undo_and_no_other():
+    assert freeze_of(step(1, [Stage.EXPORTED] * 3, "frozen", **STARTED).board) is Freeze.CALLED_OFF
+    assert action(1, [Stage.EXPORTED] * 3, "frozen", freeze=Freeze.SERVED, **STARTED) is Action.GIVE_UP
+    assert action(1, [Stage.MOVED] * 3, "frozen", **FENCED) is Action.GIVE_UP
 
 
 def test_zookeeper_does_not_start_from_an_export_that_was_aborted():
@@ -59,7 +153,10 @@ def test_zookeeper_does_not_start_from_an_export_that_was_aborted():
 
 def test_an_undo_without_a_cluster_leaves_only_if_no_machine_can_need_this_one():
     assert action(1, [], None, is_undo=True) is Action.WAIT
-    assert action(1, [], None, is_undo=True, is_all_public=True, is_disabled=True) is Action.WAIT
+    assert action(1, [], None, is_undo=True, is_all_public=True, is_enabled=False) is Action.WAIT
+    put_back = {"is_undo": True, "is_all_public": True, "is_original": False}
+    assert action(1, [], None, **put_back) is Action.WAIT
+    assert action(1, [], None, has_lost_cluster=True, **put_back) is Action.RESTORE_FILES
     assert action(1, [], None, is_undo=True, is_all_public=True) is Action.LEAVE
     assert action(1, [], None, is_undo=True, has_agreed=False) is Action.LEAVE
 
@@ -80,7 +177,8 @@ def test_a_machine_is_not_verified_or_ready_while_its_zookeeper_is_down(mode, is
 
 def test_an_undo_after_a_cutover_by_hand_edits_the_files_that_zookeeper_could_not_start_from():
     def undo(**seen):
-        return action(1, [Stage.AGREED] * 3, "own", is_undo=True, zookeeper=Listens.NOWHERE, is_disabled=True, **seen)
+        return action(1, [Stage.AGREED] * 3, "own", is_undo=True, **FENCED | seen)
 
-    assert undo(has_ports=True) is undo(is_original=False) is Action.EDIT_FILES
-    assert undo(has_ports=True, is_edited=True, is_original=False) is undo() is Action.SET_DATA_ASIDE
+    assert undo(is_edited=False) is undo(is_edited=False, is_original=True) is Action.EDIT_FILES
+    assert undo(has_data=True) is Action.SET_DATA_ASIDE
+    assert undo() is Action.SET_BOARD

@@ -32,6 +32,7 @@ from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_t
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file
 from znoded.tree.migration.board import Board
+from znoded.zab_raft.storage.files import Files
 
 
 class Member:
@@ -116,6 +117,11 @@ class Member:
             self._start_supervised(self._options.start_command)
         else:
             self._start_detached()
+
+    def forget_ports(self) -> None:
+        """For a member that does not run: it will start without the client ports."""
+        Path(self._plan.data_dir, PORTS_TAKEN).unlink(missing_ok=True)
+        Files().sync_directory(self._plan.data_dir)
 
     def _start_detached(self) -> None:
         if (lock := self._work_dir.lock("member")) is not None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
-from typing import NoReturn
 
 import click
 
@@ -14,16 +14,28 @@ from znoded.cli.admin_client import AdminError
 from znoded.cli.export import CHUNK_BYTES
 from znoded.cli.migrate import ask, take_step, verdict_lines
 from znoded.cli.migrate_commands import POLL_S, Commands, Options, Progress
+from znoded.cli.migrate_failure import failure_text, frozen_text, state_lines
 from znoded.cli.migrate_member import Member
 from znoded.cli.migrate_peers import Peers
 from znoded.cli.migrate_text import done_lines, undone_lines
+from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks import Check
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import rendezvous
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.plan import Plan, address_of, host_of
 from znoded.migrate.in_place.probe import Probe
-from znoded.migrate.in_place.steps import SERVING_MODES, Action, Cluster, Listens, Machine, Step, next_step
+from znoded.migrate.in_place.steps import (
+    MAX_FAILURES,
+    SERVING_MODES,
+    Action,
+    Cluster,
+    Listens,
+    Machine,
+    Step,
+    is_urgent,
+    next_step,
+)
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 RETRY_S = 1.0
@@ -45,23 +57,57 @@ class Run:
         self._commands = Commands(plan.config_path, work_dir, options, self._progress)
         self.member = Member(plan, work_dir, options, self._progress)
         self._has_verified = self._is_confirmed = self._has_given_up = False
+        self._errors: list[Exception] = []
+        #: What the last look showed.
+        self._machine: Machine | None = None
+        self._cluster: Cluster | None = None
+        self._cluster_seen_s = time.monotonic()
+        #: The present step, and since when it has been urgent.
+        self._urgent_text, self._urgent_since_s = "", 0.0
 
     # ---- the whole
 
     def drive(self) -> None:
         """Return when this machine is migrated, or undone."""
         plan = self._plan
+        if not self._options.is_undo and not self._files.is_original:  # the others still have their members
+            self._work_dir.erase(Mark.UNDO)
         with rendezvous.answering(plan.interface, plan.ports.rendezvous, self._answer):
             if not self._peers.offers and not self._options.is_undo:
                 self._meet()
             try:
                 if not self._options.is_undo:
                     self.member.check_supervisor()
-                while self._step():
-                    pass
+                self._take_steps()
             except (MigrationError, click.ClickException):
                 self._let_others_verify()
                 raise
+            except KeyboardInterrupt:
+                if self._cluster and self._cluster.phase == "frozen":
+                    click.echo(frozen_text(self._cluster, self.member.admin_options), err=True)
+                raise
+
+    def _take_steps(self) -> None:
+        """After a failure, `next_step` restores service."""
+        goes_on = True
+        while goes_on:
+            self._check_not_undone()
+            try:
+                goes_on = self._step()
+            except (MigrationError, OSError, click.ClickException) as error:
+                self._errors.append(error)
+                goes_on, self._urgent_text = len(self._errors) <= MAX_FAILURES, ""
+                if goes_on and self._work_dir.has(Mark.AGREED):
+                    self._progress.show(f"failed: {failure_text([error]).splitlines()[0]}")
+        if self._errors:
+            raise MigrationError("\n".join([failure_text(self._errors), *self._state_lines()])) from self._errors[0]
+
+    def _state_lines(self) -> list[str]:
+        if self._machine is None or not self._machine.has_agreed:
+            return []
+        with suppress(MigrationError, OSError, click.ClickException):
+            self._machine, self._cluster = self._look()
+        return list(state_lines(self._machine, self._cluster, self._options.is_undo, self.member.admin_options))
 
     @property
     def is_needed_as_member(self) -> bool:
@@ -104,15 +150,25 @@ class Run:
     # ---- looking
 
     def _zookeeper(self) -> tuple[Listens, str]:
-        return self._probe.own(self.member.has_ports)
+        return self._probe.own(self.member.has_ports and self.member.answers())
 
     def _look(self) -> tuple[Machine, Cluster | None]:
         has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.answers()
         cluster = self.member.cluster() if member_runs else None
+        self._cluster_seen_s = time.monotonic() if cluster else self._cluster_seen_s
         zookeeper, mode = self._zookeeper()
-        modes = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}
-        if cluster and cluster.phase == "following" and cluster.board.turn is None and has(Mark.AGREED):
-            modes |= {server: answer.mode for server in self._peers.others if (answer := self._peers.ask(server))}
+        modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
+        # A machine that is off makes this slow, so not while writes wait.
+        if (
+            cluster
+            and cluster.phase != "frozen"
+            and cluster.board.turn in (None, self._plan.server)
+            and has(Mark.AGREED)
+        ):
+            is_needed = cluster.phase == "following" or self._options.is_undo
+            answers = {server: self._peers.ask(server) for server in self._peers.others if is_needed}
+            modes |= {server: answer.mode for server, answer in answers.items() if answer}
+            unattended = [server for server, answer in answers.items() if not answer]
         machine = Machine(
             self._plan.server,
             modes,
@@ -122,12 +178,18 @@ class Run:
             self._is_confirmed,
             has_agreed=has(Mark.AGREED),
             may_leave=has(Mark.MAY_LEAVE),
-            is_edited=has(Mark.EDITED),
-            is_original=not has(Mark.EDITING),
+            is_edited=self._files.is_edited,
+            is_original=self._files.is_original,
             is_disabled=self._files.is_disabled,
+            is_enabled=self._files.is_enabled,
             has_data=bool(self._files.data_files),
-            exported_zxid=self._files.exported_zxid,
+            first_zxid=self._files.first_zxid,
+            last_zxid=self._files.last_zxid,
             is_all_public=self._options.is_undo and cluster is None and self._is_all_public(),
+            has_lost_cluster=time.monotonic() > self._cluster_seen_s + self._options.timeout_s,
+            unattended=unattended,
+            observers=[int(number) for number, line in self._plan.offer.lines.items() if server_line(line).observer],
+            failures=len(self._errors),
         )
         return machine, cluster
 
@@ -145,24 +207,21 @@ class Run:
 
     def _check_not_undone(self) -> None:
         if self._work_dir.has(Mark.UNDO) and not self._options.is_undo:
-            self._give_up("the migration is being undone on this machine; the command with --undo finishes that")
-
-    def _give_up(self, why: str) -> NoReturn:
-        self._has_given_up = True
-        raise MigrationError(why)
+            self._has_given_up = True
+            raise MigrationError("the migration is being undone on this machine; the command with --undo finishes that")
 
     # ---- steps
 
     def _step(self) -> bool:
         """False after the last one."""
-        self._check_not_undone()
         self._commands.lock().close()  # what a killed run has started may still be at work
-        machine, cluster = self._look()
+        machine, cluster = self._machine, self._cluster = self._look()
         step = next_step(machine, cluster, self._options.is_undo)
         if step.action is Action.GIVE_UP:
-            if self._options.is_undo and cluster and not cluster.board.is_undoing:
-                self._work_dir.erase(Mark.UNDO)
-            self._give_up(step.text)
+            if not self._errors:
+                self._give_up(step, cluster)
+            return False
+        self._check_in_time(step, is_urgent(machine, cluster))
         if step.action is Action.DONE and self.member.awaits_supervisor:
             self.member.hand_to_supervisor(self._peers)
         if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
@@ -179,18 +238,34 @@ class Run:
             Action.SET_BOARD: partial(self._set_board, step, cluster),
             Action.EDIT_FILES: files.edit,
             Action.RESTORE_FILES: files.restore,
-            Action.RESTART_ZOOKEEPER: self._restart_zookeeper,
+            Action.ENABLE_ZOOKEEPER: files.enable,
+            Action.RESTART_ZOOKEEPER: partial(self._restart_zookeeper, machine.is_edited),
             Action.STOP_ZOOKEEPER: partial(self._stop_zookeeper, machine.zookeeper is not Listens.NOWHERE),
             Action.TAKE_PORTS: partial(self._tell_member, "take-ports"),
             Action.RELEASE_PORTS: partial(self._tell_member, "release-ports"),
+            Action.FORGET_PORTS: self.member.forget_ports,
             Action.CUT_OVER: self._cut_over,
             Action.SET_DATA_ASIDE: files.set_data_aside,
-            Action.EXPORT: self._export,
+            Action.FREEZE: partial(self._change_phase, "freeze"),
+            Action.EXPORT: partial(self._export, cluster),
+            Action.THAW: partial(self._change_phase, "thaw"),
             Action.DONE: self._report_done,
             Action.LEAVE: self._leave,
         }
         effects[step.action]()
         return step.action not in (Action.DONE, Action.LEAVE)
+
+    def _give_up(self, step: Step, cluster: Cluster | None) -> None:
+        if self._options.is_undo and cluster and not cluster.board.is_undoing:
+            self._work_dir.erase(Mark.UNDO)
+        self._has_given_up = True
+        self._errors.append(MigrationError(step.text))
+
+    def _check_in_time(self, step: Step, has_deadline: bool) -> None:
+        if not has_deadline or step.text != self._urgent_text:
+            self._urgent_text, self._urgent_since_s = step.text if has_deadline else "", time.monotonic()
+        elif time.monotonic() > self._urgent_since_s + self._options.timeout_s:
+            raise MigrationError(f"{step.text}: not done {self._options.after_timeout}")
 
     def _confirm(self) -> None:
         if self._verify() and not self._options.is_confirmed:
@@ -259,21 +334,24 @@ class Run:
         else:
             self._progress.show(f"cut over at zxid {answer['zxid']:#x}; the switch took {answer['took_ms']} ms")
 
-    def _export(self) -> None:
+    def _change_phase(self, step: str) -> None:
         try:
-            answer = take_step(self.member.admin, "freeze", self._options.waive)
-            with self.member.admin.open("GET", f"/migration/snapshot?zxid={answer['zxid']}") as response:
-                self._files.import_export(answer["zxid"], iter(partial(response.read, CHUNK_BYTES), b""))
-        except (click.ClickException, HTTPException, ConnectionError, TimeoutError) as error:
-            self._retry_later(str(error), "to pass a check, repeat the command with --waive NAME on every machine")
-        except (OSError, MigrationError) as error:
-            raise MigrationError(
-                f"the export failed: {error}. The cluster is FROZEN, and writes wait. Remove the cause and repeat the "
-                "command. To let the cluster take writes again instead, end the command with --undo on every machine, "
-                f"and run: znoded export --live --abort {self.member.admin_options}"
-            ) from error
+            answer = take_step(self.member.admin, step, self._options.waive)
+        except click.ClickException as error:
+            self._retry_later(error.message, "to pass a check, repeat the command with --waive NAME on every machine")
         else:
-            click.echo("\n".join(f"  {line}" for line in answer["report"]))
+            for line in answer.get("report", ()):
+                click.echo(f"  {line}")
+
+    def _export(self, cluster: Cluster | None) -> None:
+        assert cluster is not None
+        try:
+            with self.member.admin.open("GET", f"/migration/snapshot?zxid={cluster.zxid}") as response:
+                self._files.import_export(cluster.zxid, iter(partial(response.read, CHUNK_BYTES), b""))
+        except (click.ClickException, HTTPException, ConnectionError, TimeoutError) as error:
+            self._retry_later(str(error))
+        except (OSError, MigrationError) as error:
+            raise MigrationError(f"the export failed: {error}") from error
 
     def _report_done(self) -> None:
         click.echo("\n".join(done_lines(self._plan, self.member, self._commands.unused)))
@@ -292,19 +370,21 @@ class Run:
 
     # ---- the operator's commands
 
-    def _restart_zookeeper(self) -> None:
-        self._files.enable()
-        wanted = Listens.PRIVATE if self._work_dir.has(Mark.EDITED) else Listens.PUBLIC
+    def _restart_zookeeper(self, is_edited: bool) -> None:
+        wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
         output = self._commands.run("--restart-command", self._options.restart_command)
         if not self._options.until(lambda: self._zookeeper()[0] is wanted):
             address = self._probe.private if wanted is Listens.PRIVATE else self._probe.public
+            if is_edited and not self._files.is_edited:
+                output = f". Its configuration was replaced meanwhile: stop what does that{output}"
             raise MigrationError(
                 f"ZooKeeper does not listen at {address} {self._options.after_timeout} of --restart-command, which "
                 f"has to start it from {self._plan.zoo_cfg}; see ZooKeeper's log{output}"
             )
 
     def _stop_zookeeper(self, is_running: bool) -> None:
-        """A stop command may fail if there is nothing to stop."""
+        """A stop command may fail if there is nothing to stop. It is run anyway: ZooKeeper may be starting."""
+        self._files.fence()
         output = self._commands.run("--stop-command", self._options.stop_command, may_fail=not is_running)
         if not self._options.until(lambda: self._zookeeper()[0] is Listens.NOWHERE):
             raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")

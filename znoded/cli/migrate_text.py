@@ -9,8 +9,8 @@ from pathlib import Path
 
 from znoded.cli.migrate_commands import Options
 from znoded.cli.migrate_member import Member
+from znoded.config.zookeeper_data import ASIDE, FENCE
 from znoded.migrate.in_place.edits import LOOPBACK
-from znoded.migrate.in_place.old_files import ASIDE
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.round_trip import round_trips_s
@@ -35,7 +35,7 @@ def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     yield f"3. In turn, the leader last: edit as below, and run: {options.restart_command or '--restart-command'}"
     yield "4. Open the client ports at the member, and wait until ZooKeeper has rejoined"
     yield f"5. Cut over, and run: {options.stop_command or '--stop-command'}"
-    yield f"6. Rename {plan.directories[0]}/myid to myid{ASIDE}, so that ZooKeeper cannot start"
+    yield f"6. Move ZooKeeper's myid and data to *{ASIDE}*; version-2/{FENCE} keeps it from starting"
     for edit in plan.edits:
         yield from _difference(edit.path, edit.before, edit.after)
     yield from _client_lines(plan)

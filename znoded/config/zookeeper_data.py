@@ -11,6 +11,10 @@ from znoded.config.znoded_data import is_znoded_directory
 
 #: The file in a data directory that says that the ZooKeeper data beside it was imported.
 IMPORT_RECORD = "imported"
+#: `znoded migrate run` puts this snapshot, which ZooKeeper cannot load, into `version-2` after the cutover.
+FENCE = "snapshot.7fffffffffffffff"
+#: It adds this to the names of what it sets aside.
+ASIDE = ".before-znoded"
 _DATA_FILE = re.compile(r"(snapshot|log)\.[0-9a-f]+(\.gz|\.snappy)?")
 
 
@@ -27,6 +31,19 @@ def find_zookeeper_data(data_dir: str, log_dir: str | None = None) -> ZooKeeperD
     candidates = dict.fromkeys(os.path.join(each, "version-2") for each in (data_dir, log_dir) if each)
     found = tuple(path for path in candidates if _has_data(path))
     return ZooKeeperData(found, is_znoded_directory(data_dir)) if found else None
+
+
+def why_fenced(*directories: str | None) -> str:
+    """Empty unless `znoded migrate run` has retired the ZooKeeper of these directories. Version 0.4 left no fence."""
+    paths = (
+        os.path.join(each, name) for each in directories if each for name in (f"version-2/{FENCE}", f"myid{ASIDE}")
+    )
+    found = " and ".join(dict.fromkeys(filter(os.path.lexists, paths)))
+    return found and (
+        f"znoded migrate run has moved this ZooKeeper's data to a cluster (it left {found}), so a server on these "
+        "directories would be empty or outdated. Start the member with znoded serve --config and the file that the "
+        "migration wrote, by default znoded/znoded.toml in dataDir, or go back with znoded migrate run --undo"
+    )
 
 
 def _has_data(path: str) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
+from znoded.config.zookeeper_data import why_fenced
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import decode_txn
 from znoded.migrate.compression import CHUNK_BYTES, chunks_of
@@ -65,6 +66,8 @@ class ZooKeeperDirectory:
 
     def load(self, snapshot_only: bool = False, check_digest: bool = True) -> Loaded:
         """The state that ZooKeeper had. With `snapshot_only`, the operator says that no log is missing."""
+        if why := why_fenced(*(str(each.parent) for each in (self._data, self._log) if each.name == FOLDER)):
+            raise MigrationError(why)
         if not self._snapshots and not self._logs:
             raise MigrationError(
                 f"there is no snapshot and no transaction log in {self._data}: name the dataDir of ZooKeeper's zoo.cfg"

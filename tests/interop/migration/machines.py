@@ -190,17 +190,14 @@ class Site:
         print("commands started so far:", sum(len(each.runs) for each in self.machines))
 
     def check_zookeeper_is_fenced(self):
-        """With its old files, myid too, each server ends because its client port is taken."""
+        """With its old files put back, each server ends at its start. The files stay so."""
         assert all(machine.server.process is None for machine in self.machines)
-        edited = {path: facts[0] for machine in self.machines for path, facts in machine.files().items()}
         for path, (content, *_) in self.original_files.items():
             path.write_bytes(content)
         for machine in self.machines:
             machine.start_zookeeper()
         wait_until(lambda: all(each.server.process.poll() for each in self.machines), "the old servers to fail")
         self.all_go_on("the old servers were started")
-        for path in self.original_files:
-            path.write_bytes(edited[path]) if path in edited else path.unlink()
 
     def check_zookeeper_is_back(self):
         assert {path: facts for each in self.machines for path, facts in each.files().items()} == self.original_files

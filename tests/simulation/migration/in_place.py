@@ -1,7 +1,13 @@
 """`znoded migrate run` on three simulated machines, and its `--undo` from any moment. Beside M0 to M7:
 
-M8  a ZooKeeper server is stopped only while the others take part, and never starts from outdated data or half a file;
-    a client port has one owner; no command gives up; and every run ends with all machines migrated, or all undone
+M8  a ZooKeeper server is stopped only while the others take part; no command gives up unless a step has failed; and
+    when the commands are repeated, every run ends with all machines migrated, or all undone
+M9  whatever files are put back, no ZooKeeper starts after its fence but from the export of the present freeze; and the
+    cluster thaws only when every export is fenced, and none has taken a write
+M10 where nothing else goes wrong, a command that fails leaves the client port with an owner, and the cluster not frozen
+
+Two things are left out, because no file can stop them: a start with the original zoo.cfg between the cutover and that
+machine's fence, and an emptied `version-2` on more than one machine.
 """
 
 from __future__ import annotations
@@ -12,17 +18,20 @@ from functools import partial
 from pathlib import Path
 
 from tests.simulation.migration.ensemble import NUMBERS
+from tests.simulation.migration.old_server import OWN_DATA, Text
 from tests.simulation.migration.simulation import MigrationSimulation
-from tests.simulation.migration.site import OWN_DATA, InPlaceMachine, Site
+from tests.simulation.migration.site import InPlaceMachine, Site
 from tests.simulation.simulation import RECOVERY_S
 from tests.simulation.trouble import Trouble
 from tests.zab_raft.core.history import require
 from znoded.migrate.in_place.steps import Action, Listens
 from znoded.tree.migration.state import Phase
+from znoded.tree.tree import Tree
 
 IN_PLACE_ODDS = 0.4
 #: Trouble and calm take turns of about this length.
 SPELL_S = 1.5
+ONLY_STEPS_ODDS, MASKED_ODDS, STAY_ODDS, OLD_RELEASE_ODDS = 0.3, 0.4, 0.4, 0.15
 
 
 def is_in_place(seed: int) -> bool:
@@ -35,11 +44,22 @@ class InPlaceSimulation(MigrationSimulation):
         self.sites = [Site(self, server, self.machines[place]) for place, server in enumerate(NUMBERS, 1)]
         #: What the servers that run were started from.
         self.data = OWN_DATA
+        #: Steps fail and files are put back, and that is all.
+        self.only_steps_fail = self.has_trouble and self.world.odds(ONLY_STEPS_ODDS)
         #: A member ends with its command.
-        self.is_foreground = self.has_trouble and self.world.odds(0.3)
-        self.is_undone = False
-        self._kill_odds = self.chance.choice((0.0, 0.05, 0.15))
-        self._kills_left = 12
+        self.is_foreground = self.has_trouble and not self.only_steps_fail and self.world.odds(0.3)
+        self.is_undone = self._wants_to_stay = False
+        #: How often each kind of fault may still strike, and its odds at a step.
+        self._left = {
+            "kill": 12 * (not self.only_steps_fail),
+            "reboot": 4 * (self.has_trouble and not self.only_steps_fail),
+        }
+        self._left |= {"failure": 5 * self.has_trouble, "files": 8 * self.has_trouble}
+        self._odds = {kind: self.chance.choice((0.0, 0.05, 0.15)) for kind in self._left}
+        self._budget = dict(self._left)
+        #: The machines at which ZooKeeper's unit cannot start until a command has failed there.
+        self._masked: list[Site] = []
+        self._may_wipe = self.has_trouble and not self.only_steps_fail
 
     def _drawn_trouble(self) -> Trouble:
         return replace(super()._drawn_trouble(), members=len(NUMBERS), learners=0)
@@ -52,29 +72,119 @@ class InPlaceSimulation(MigrationSimulation):
         """The clients' addresses never change."""
         return len(self.ensemble.open_ports) / len(NUMBERS)
 
-    def kills_command(self, action: Action) -> bool:
-        """Mostly where it does something."""
-        odds = self._kill_odds / (10 if action in (Action.WAIT, Action.CONFIRM, Action.SET_BOARD) else 1)
-        is_killed = self._kills_left > 0 and self.world.odds(odds)
-        self._kills_left -= is_killed
-        return is_killed
+    @property
+    def phase_name(self) -> str:
+        return self.phase.name if self.phase else "None"
+
+    # ---- faults
+
+    def begin_trouble(self) -> None:
+        if not self.only_steps_fail:
+            super().begin_trouble()
+
+    def strikes(self, kind: str, action: Action) -> bool:
+        """Mostly where the command does something."""
+        odds = self._odds[kind] / (10 if action in (Action.WAIT, Action.CONFIRM, Action.SET_BOARD) else 1)
+        has_struck = self._left[kind] > 0 and self.world.odds(odds)
+        self._left[kind] -= has_struck
+        return has_struck
+
+    def meddle(self, site: Site) -> None:
+        """While the command at `site` waits: at that machine, or at all."""
+        for kind in ("files", "reboot"):
+            if self.strikes(kind, site.step.action):
+                for each in self.sites if self.world.odds(0.3) else [site]:
+                    if kind == "files" or self.world.odds(0.5):
+                        each.put_files_back()
+                    if kind == "reboot":
+                        self._wipe(each)
+                        each.reboot()
+
+    def _wipe(self, site: Site) -> None:
+        """`version-2` is made anew, without the fence."""
+        if self._may_wipe and self.phase is Phase.OWN and site.zookeeper.data is None and self.world.odds(0.3):
+            self.reached["version-2 is emptied"] += 1
+            self._may_wipe, site.zookeeper.is_fenced, site.zookeeper.is_wiped = False, False, True
+
+    def is_masked(self, site: Site) -> bool:
+        return site in self._masked
+
+    def command_failed(self, site: Site) -> None:
+        self.reached[f"a command fails in phase {self.phase_name}"] += 1
+        self._masked = [each for each in self._masked if each is not site]
+        if site.is_undo and self.phase in (Phase.OWN, Phase.FROZEN):
+            self._wants_to_stay |= self.world.odds(STAY_ODDS)
+
+    def _moved_on(self, tree: Tree) -> None:
+        was_frozen, zxid = self.phase is Phase.FROZEN, self.migration and self.migration.legacy_zxid
+        super()._moved_on(tree)
+        if was_frozen and self.phase is Phase.OWN:
+            self.reached["thaw"] += 1
+            require(self.ensemble.log[-1].zxid <= zxid, "M9", "the cluster thaws, and ZooKeeper has taken a write")
+            for each in (site.zookeeper for site in self.sites):
+                is_safe = each.listens is Listens.NOWHERE and (each.is_fenced or each.is_wiped)
+                require(is_safe, "M9", f"the cluster thaws, and {each.number} can serve")
+
+    # ---- the operator
 
     def _migrate(self) -> None:
         self._run_commands(is_undo=False)
         undo_at = self.chance.choice((None, Action.DONE, Action.DONE, *self.chance.sample(_UNDO_POINTS, 3)))
         if undo_at in (None, Action.DONE):
-            self._wait("the migration", lambda: all(site.ending is Action.DONE for site in self.sites))
-            self._check_migrated()
-            self.let_pass(self.chance.uniform(0.1, 1.0))
+            self._await_migrated()
+            self._let_days_pass(may_be_old=undo_at is not None)
         else:
             site = self.chance.choice(self.sites)
             self._wait(undo_at.name, lambda: site.step.action is undo_at or site.ending is not None)
         if undo_at is not None:
             self.is_undone = True
-            self.reached[f"undo in phase {self.phase and self.phase.name}"] += 1
+            self.reached[f"undo in phase {self.phase_name}"] += 1
+            self._undo()
+
+    def _await_migrated(self) -> None:
+        self._wait("the migration", lambda: all(site.ending is Action.DONE for site in self.sites) and self._is_up())
+        self._check_migrated()
+
+    def _is_up(self) -> bool:
+        return not any(site.is_off for site in self.sites)
+
+    def _let_days_pass(self, may_be_old: bool) -> None:
+        if self.world.odds(OLD_RELEASE_ODDS):
+            self.reached["migrated by 0.4"] += 1
+            for each in (site.zookeeper for site in self.sites):
+                each.is_fenced, each.was_fenced, each.is_wiped, each.data = False, False, False, OWN_DATA
+            if may_be_old and self.world.odds(0.5):
+                return
+            for site in self.sites:
+                site.run_command(is_undo=False)
+            self._await_migrated()
+        for site in self.sites if self.has_trouble else ():
+            if self.world.odds(0.7):
+                site.put_files_back()
+            if not self.only_steps_fail and self.world.odds(0.5):
+                self._wipe(site)
+                site.reboot()
+        self.let_pass(self.chance.uniform(0.5, 1.0))
+
+    def _undo(self) -> None:
+        """After a failure the operator may stay with znoded for a while."""
+        self._left = dict(self._budget)
+        if self.has_trouble and self.world.odds(MASKED_ODDS):
+            self._masked = self.chance.sample(self.sites, self.chance.randint(1, len(self.sites)))
+        has_left = lambda: all(site.ending is Action.LEAVE for site in self.sites) and self._is_up()  # noqa: E731
+        self._run_commands(is_undo=True)
+        self._wait("the undo", lambda: has_left() or self._wants_to_stay)
+        if not has_left():
+            for site in self.sites:
+                site.run_command(is_undo=False)
+            self._wait("the end of the undo", lambda: all(site.ending for site in self.sites) and self._is_up())
+            if all(site.ending is Action.DONE for site in self.sites):
+                self.reached["the operator stays"] += 1
+                self._check_migrated()
+                self._let_days_pass(may_be_old=True)
             self._run_commands(is_undo=True)
-            self._wait("the undo", lambda: all(site.ending is Action.LEAVE for site in self.sites))
-            self._check_undone()
+            self._wait("the second undo", has_left)
+        self._check_undone()
 
     def _run_commands(self, is_undo: bool) -> None:
         for site in self.sites:
@@ -99,13 +209,16 @@ class InPlaceSimulation(MigrationSimulation):
 
     def _check_migrated(self) -> None:
         for site in self.sites:
-            is_fenced = site.listens is Listens.NOWHERE and site.files.is_disabled and site.machine.has_ports
+            old = site.zookeeper
+            is_fenced = old.listens is Listens.NOWHERE and (old.is_fenced or old.is_wiped) and old.data is None
+            is_fenced = is_fenced and site.machine.has_ports
             require(is_fenced and self.phase is Phase.OWN, "M8", f"{site.server} is done, and is not migrated")
         require(not self.migration.stray_writes, "M8", "ZooKeeper took a write after the cutover")
 
     def _check_undone(self) -> None:
         for site in self.sites:
-            is_back = site.listens is Listens.PUBLIC and site.files.is_original and not site.files.is_disabled
+            old = site.zookeeper
+            is_back = old.listens is Listens.PUBLIC and old.text is Text.ORIGINAL and old.has_myid and not old.is_fenced
             require(is_back, "M8", f"{site.server} has left, and ZooKeeper is not as it was")
 
     def _finish(self) -> None:

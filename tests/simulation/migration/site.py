@@ -1,13 +1,13 @@
 """One machine of a migration in place: its ZooKeeper server with its files, its member, and `znoded migrate run`.
 
 The decisions are the product's `next_step`, and the member's part is the product's too. The effects on ZooKeeper are
-modelled here, as generators that yield how long they wait. The command can be killed at each of those points.
+modelled here, as generators that yield how long they wait. At each of those points the command can be killed, the
+machine can reboot, and configuration management can put ZooKeeper's files back.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.simulation.migration.machine import MigratingMachine
+from tests.simulation.migration.old_server import OWN_DATA, OldServer, Text
 from tests.simulation.migration.store import Store
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
@@ -22,8 +23,7 @@ from znoded.migrate.checks import Check
 from znoded.migrate.control import OutcomeUnknown, StepRefused
 from znoded.migrate.in_place import steps
 from znoded.migrate.in_place.handover import PORTS_TAKEN, BoardAccess, Handover
-from znoded.migrate.in_place.steps import Action, Listens, Step
-from znoded.tree.migration.state import Phase
+from znoded.migrate.in_place.steps import Action, Freeze, Listens, Step
 
 if TYPE_CHECKING:
     from tests.simulation.migration.in_place import InPlaceSimulation
@@ -31,14 +31,19 @@ if TYPE_CHECKING:
 Waits = Generator[float, None, Any]
 
 POLL_S, ANSWER_POLL_S = 0.15, 0.01
-#: What a server's directories have before an export.
-OWN_DATA = Store.new()
+#: The --command-timeout.
+TIMEOUT_S = 3.0
+
+
+class StepFailed(Exception):
+    """What the command takes for a failed step."""
 
 
 class InPlaceMachine(MigratingMachine):
     """Its member runs only while it is enabled, and takes clients only while it has ZooKeeper's port."""
 
     is_enabled = False
+    site: Site
 
     @property
     def has_ports(self) -> bool:
@@ -49,7 +54,8 @@ class InPlaceMachine(MigratingMachine):
         return super().is_listening and self.handover.has_ports
 
     def start(self) -> None:
-        if self.is_enabled:
+        cannot_bind = self.has_ports and self.site.zookeeper.listens is Listens.PUBLIC
+        if self.is_enabled and not (cannot_bind or self.site.is_off):
             super().start()
 
     def _run(self, process: Process) -> None:
@@ -61,38 +67,72 @@ class InPlaceMachine(MigratingMachine):
 
 
 class Site:
-    """`files` has what the machine's disk tells the command."""
-
     def __init__(self, simulation: InPlaceSimulation, server: int, machine: InPlaceMachine) -> None:
         self._simulation, self._world, self._ensemble = simulation, simulation.world, simulation.ensemble
-        self.server, self.machine = server, machine
-        self.files = steps.Machine(server, {}, Listens.NOWHERE)
-        self.data: Store | None = OWN_DATA
-        self.is_undo = False
-        #: The step that ended the last command, and the one that it is at.
+        self.server, self.machine, self.zookeeper = server, machine, OldServer(simulation, server)
+        machine.site = self
+        self.is_undo = self.is_off = False
+        #: The marks in the work directory.
+        self._has_agreed = self._may_leave = self.is_editing = False
+        #: The step that ended the last command, unless it is to be repeated, and the one that it is at.
         self.ending: Action | None = None
         self.step = Step(Action.WAIT, "")
         self._command: Waits | None = None
         self._is_confirmed = False
+        #: The steps of this command that have failed.
+        self._failed: list[Action] = []
+        #: When the command last looked, and when ZooKeeper last went down outside a turn.
+        self._looked_s = self.went_down_s = -1.0
 
     @property
     def command_runs(self) -> bool:
         return self._command is not None
 
-    @property
-    def listens(self) -> Listens:
-        if self.server not in self._ensemble.joined_s:
-            return Listens.NOWHERE
-        return Listens.PUBLIC if self.server in self._ensemble.with_client_ports else Listens.PRIVATE
+    # ---- the machine
+
+    def put_files_back(self) -> None:
+        """Configuration management: any of them, or all."""
+        self._world.note(f"files are put back at {self.server}")
+        self._simulation.reached[f"files put back in phase {self._simulation.phase_name}"] += 1
+        self.zookeeper.has_myid |= self._world.odds(0.8)
+        if self._world.odds(0.9):
+            self.zookeeper.text = Text.ORIGINAL if self._world.odds(0.9) or not self.is_editing else Text.HALF
+
+    def reboot(self) -> None:
+        """ZooKeeper's unit is still enabled, and mostly the first to start."""
+        if self.is_off:
+            return
+        self._world.note(f"{self.server} reboots")
+        self._simulation.reached[f"reboot in phase {self._simulation.phase_name}"] += 1
+        self._command, self.is_off, self.went_down_s = None, True, self._world.now_s
+        self.machine.end(is_heard=self._world.odds(0.5))
+        self.zookeeper.stop()
+        self._world.at(self._world.chance.uniform(0.05, 0.5), "boots", self._boot)
+
+    def _boot(self) -> None:
+        self.is_off = False
+        if self._world.odds(0.2):
+            self.machine.start()
+        self._start_zookeeper()
+        self.machine.start()
+        self._repeat_soon()
+
+    def _start_zookeeper(self) -> None:
+        self.zookeeper.start(is_port_taken=self.machine.runs and self.machine.has_ports)
 
     # ---- the command's process
 
     def run_command(self, is_undo: bool) -> None:
         """In place of one that runs. A machine that has left has nothing to undo."""
         if self.ending is not Action.LEAVE:
-            self.is_undo, self.ending, self._is_confirmed = is_undo, None, False
-            self._command = self._steps()
-            self._go_on(self._command)
+            self.is_undo, self.ending, self._is_confirmed, self._failed = is_undo, None, False, []
+            if not self.is_off:
+                self._command = self._steps()
+                self._go_on(self._command)
+
+    def _repeat_soon(self) -> None:
+        again = lambda: self.command_runs or self.ending or self.run_command(self.is_undo)  # noqa: E731
+        self._world.at(self._world.chance.uniform(0.05, 0.6), "the command again", again)
 
     def _kill_command(self) -> None:
         self._world.note(f"the command at {self.server} is killed")
@@ -100,49 +140,78 @@ class Site:
         self._command = None
         if self._simulation.is_foreground:
             self.machine.end()
-        again = lambda: self.command_runs or self.ending or self.run_command(self.is_undo)  # noqa: E731
-        self._world.at(self._world.chance.uniform(0.05, 0.6), "the command again", again)
+        self._repeat_soon()
 
     def _go_on(self, command: Waits) -> None:
         if command is not self._command:
             return
         if (wait_s := next(command, None)) is None:
             self._command = None
-        elif self._simulation.kills_command(self.step.action):
+        elif self._simulation.strikes("kill", self.step.action):
             self._kill_command()
         else:
             self._world.at(wait_s, "the command", partial(self._go_on, command))
+            self._simulation.meddle(self)
 
     def _steps(self) -> Waits:
+        urgent_since_s = cluster_seen_s = self._world.now_s
         while True:
             member_runs = self.machine.runs
             cluster = yield from self._ask(lambda: self.machine.boards.look())
-            step = steps.next_step(self._seen(member_runs, cluster), cluster, self.is_undo)
+            self._looked_s = self._world.now_s
+            cluster_seen_s = self._looked_s if cluster else cluster_seen_s
+            seen = self._seen(member_runs, has_lost_cluster=self._looked_s > cluster_seen_s + TIMEOUT_S)
+            step = steps.next_step(seen, cluster, self.is_undo)
             if step.text != self.step.text:
                 self._world.note(f"{self.server}: {step.text}")
+            if step.text != self.step.text or not steps.is_urgent(seen, cluster):
+                urgent_since_s = self._world.now_s
             self.step = step
             self._simulation.reached[step.action.name] += 1
             yield self._world.chance.choice((0.001, 0.001, 0.001, 0.2))  # what it saw grows old
             if step.action in (Action.DONE, Action.LEAVE, Action.GIVE_UP):
-                self._end(step)
+                self._end(step, cluster)
                 return
-            yield from self._take(step)
+            try:
+                if self._world.now_s > urgent_since_s + TIMEOUT_S:
+                    raise StepFailed
+                yield from self._take(step, cluster)
+            except StepFailed:
+                self._world.note(f"{self.server}: that has failed")
+                self._simulation.reached[f"{step.action.name} fails"] += 1
+                self._failed.append(step.action)
+                urgent_since_s = self._world.now_s
 
-    def _seen(self, member_runs: bool, cluster: steps.Cluster | None) -> steps.Machine:
-        sites, data = self._simulation.sites, self.data
-        return replace(
-            self.files,
-            modes={each.server: self._ensemble.mode_of(each.server) * each.command_runs for each in sites},
-            zookeeper=self.listens,
-            member_runs=member_runs,
-            has_ports=self.machine.has_ports,
-            is_confirmed=self._is_confirmed,
-            has_data=data is not None,
-            exported_zxid=data.zxid if data and data is not OWN_DATA and data is not self._simulation.data else None,
-            is_all_public=all(each.listens is Listens.PUBLIC and self._ensemble.mode_of(each.server) for each in sites),
+    def _seen(self, member_runs: bool, has_lost_cluster: bool) -> steps.Machine:
+        sites, zookeeper, mode_of = self._simulation.sites, self.zookeeper, self._ensemble.mode_of
+        return steps.Machine(
+            self.server,
+            {each.server: mode_of(each.server) * each.command_runs for each in sites},
+            zookeeper.listens,
+            member_runs,
+            self.machine.has_ports,
+            self._is_confirmed,
+            self._has_agreed,
+            self._may_leave,
+            is_edited=zookeeper.text is Text.EDITED,
+            is_original=not self.is_editing,
+            is_disabled=zookeeper.is_fenced and not zookeeper.has_myid,
+            is_enabled=zookeeper.has_myid and not (zookeeper.is_fenced or zookeeper.has_myid_aside),
+            has_data=zookeeper.data is not None,
+            first_zxid=None if zookeeper.data in (None, OWN_DATA) else zookeeper.data.zxid,
+            last_zxid=zookeeper.last_zxid,
+            is_all_public=all(each.zookeeper.listens is Listens.PUBLIC and mode_of(each.server) for each in sites),
+            has_lost_cluster=has_lost_cluster,
+            unattended=[each.server for each in sites if not each.command_runs],
+            failures=len(self._failed),
         )
 
-    def _end(self, step: Step) -> None:
+    def _end(self, step: Step, cluster: steps.Cluster | None) -> None:
+        if self._failed:
+            self._check_service(cluster)
+            self._simulation.command_failed(self)
+            self._repeat_soon()
+            return
         is_overruled = self._simulation.is_undone and not self.is_undo
         require(step.action is not Action.GIVE_UP or is_overruled, "M8", f"{self.server} gives up: {step.text}")
         self.ending = step.action
@@ -151,90 +220,107 @@ class Site:
             self.machine.is_enabled = False
             self.machine.end()
 
+    def _check_service(self, cluster: steps.Cluster | None) -> None:
+        """When a command that has failed ends."""
+        simulation = self._simulation
+        if not simulation.only_steps_fail or Action.START_MEMBER in self._failed:
+            return
+        has_owner = self.machine.has_ports or self.zookeeper.listens is Listens.PUBLIC
+        is_excused = Action.TAKE_PORTS in self._failed or Action.RELEASE_PORTS in self._failed
+        require(has_owner or is_excused, "M10", f"nobody has the client port of {self.server}")
+        if cluster and cluster.phase == "frozen" and not simulation.reached["STOP_ZOOKEEPER fails"]:
+            require(steps.freeze_of(cluster.board) is Freeze.SERVED, "M10", f"{self.server} leaves the cluster frozen")
+
     # ---- effects
 
-    def _take(self, step: Step) -> Waits:
-        machine = self.machine
+    def _take(self, step: Step, cluster: steps.Cluster | None) -> Waits:
+        machine, zookeeper = self.machine, self.zookeeper
         match step.action:
             case Action.WAIT:
                 yield POLL_S
             case Action.START_MEMBER:
+                self._may_fail()
                 machine.is_enabled = True
                 machine.start()
                 yield POLL_S
             case Action.CONFIRM:
                 self._is_confirmed = bool((yield from self._ask(self._verify)))
             case Action.RECORD_AGREED:
-                self._record(has_agreed=True)
+                self._has_agreed = True
             case Action.RECORD_MAY_LEAVE:
-                self._record(may_leave=True)
+                self._may_leave = True
             case Action.SET_BOARD:
                 yield from self._ask(partial(self._propose, step))
                 yield 0.02
             case Action.EDIT_FILES | Action.RESTORE_FILES:
-                self._record(is_edited=False, is_original=False)
+                self.is_editing, zookeeper.text = True, Text.HALF
                 yield 0.01
-                self._record(
-                    is_edited=step.action is Action.EDIT_FILES, is_original=step.action is Action.RESTORE_FILES
-                )
+                self.is_editing = step.action is Action.EDIT_FILES
+                zookeeper.text = Text.EDITED if self.is_editing else Text.ORIGINAL
+            case Action.ENABLE_ZOOKEEPER:
+                zookeeper.has_myid, zookeeper.has_myid_aside = True, False
+                yield 0.01
+                zookeeper.is_fenced = False
             case Action.RESTART_ZOOKEEPER:
-                yield from self._restart_zookeeper()
+                yield from self._restart_zookeeper(cluster)
             case Action.STOP_ZOOKEEPER:
-                self._stop_zookeeper()
+                zookeeper.fence()
+                yield 0.01
+                self._may_fail()
+                self._stop_zookeeper(cluster)
                 yield 0.05
-                self._record(is_disabled=True)
+                zookeeper.has_myid, zookeeper.has_myid_aside = False, True
             case Action.TAKE_PORTS:
-                require(self.listens is not Listens.PUBLIC, "M8", f"ZooKeeper still has the port of {self.server}")
+                self._may_fail(zookeeper.listens is Listens.PUBLIC)
                 yield from self._ask(lambda: machine.handover.take_ports())
             case Action.RELEASE_PORTS:
+                self._may_fail()
                 yield from self._ask(lambda: machine.handover.release_ports())
+            case Action.FORGET_PORTS:
+                (machine.path / PORTS_TAKEN).unlink()
             case Action.CUT_OVER:
                 yield from self._ask(lambda: machine.control.cutover())
                 yield POLL_S
             case Action.SET_DATA_ASIDE:
-                self._replace_data(None)
+                zookeeper.replace_data(None)
+            case Action.FREEZE:
+                yield from self._ask(lambda: machine.control.freeze())
             case Action.EXPORT:
-                if export := (yield from self._ask(self._export)):
-                    self._replace_data(None)
+                if export := (yield from self._ask(partial(self._export, cluster.zxid))):
+                    zookeeper.fence()
+                    zookeeper.replace_data(None)
                     yield 0.01
-                    self._replace_data(export)
+                    self._may_fail()
+                    zookeeper.replace_data(export)
+            case Action.THAW:
+                yield from self._ask(lambda: machine.control.thaw())
             case _:
                 raise NotImplementedError(step.action)
 
-    def _record(self, **facts: bool) -> None:
-        self.files = replace(self.files, **facts)
+    def _may_fail(self, must: bool = False) -> None:
+        if must or self._simulation.strikes("failure", self.step.action):
+            raise StepFailed
 
-    def _replace_data(self, data: Store | None) -> None:
-        require(self.listens is Listens.NOWHERE, "M8", f"the data of {self.server} is replaced while it runs")
-        self.data = data
+    def _stop_zookeeper(self, cluster: steps.Cluster) -> None:
+        """A server that has gone down since the command looked is not its fault."""
+        if cluster.phase != "following" or self.server != cluster.board.turn:
+            self.went_down_s = self._world.now_s
+        others = [each for each in self._simulation.sites if each is not self]
+        absent = [each.server for each in others if not each.zookeeper.takes_part and each.went_down_s < self._looked_s]
+        is_needed = self.zookeeper.takes_part and cluster.phase == "following"
+        require(not (is_needed and absent), "M8", f"{self.server} is stopped, and {absent} do not take part")
+        self.zookeeper.stop()
 
-    def _stop_zookeeper(self) -> None:
-        ensemble, simulation = self._ensemble, self._simulation
-        is_needed = self.listens is not Listens.NOWHERE and simulation.phase not in (Phase.OWN, Phase.FROZEN)
-        others = [each.number for each in ensemble.joined if each.number != self.server]
-        require(not is_needed or len(others) == 2, "M8", f"{self.server} is stopped, and only {others} take part")
-        ensemble.stop_server(self.server)
-
-    def _restart_zookeeper(self) -> Waits:
-        ensemble, simulation, files = self._ensemble, self._simulation, self.files
-        self._record(is_disabled=False)
-        self._stop_zookeeper()
+    def _restart_zookeeper(self, cluster: steps.Cluster) -> Waits:
+        """It can fail before it stops the server, before it starts it, or with all its effect."""
+        wanted = Listens.PRIVATE if self.is_editing else Listens.PUBLIC
+        self._may_fail(self._simulation.is_masked(self))
+        self._stop_zookeeper(cluster)
         yield self._world.chance.uniform(0.02, 0.3)
-        require(files.is_edited or files.is_original, "M8", f"{self.server} starts from half a file")
-        if files.is_original:
-            require(not self.machine.has_ports, "M8", f"{self.server} cannot bind its client port")
-            require(simulation.phase is not Phase.OWN, "M8", f"{self.server} takes clients after the cutover")
-            ensemble.with_client_ports.add(self.server)
-        else:
-            ensemble.with_client_ports.discard(self.server)
-        require(self.data is not None, "M8", f"{self.server} starts without data")
-        if self.data.zxid != simulation.data.zxid:
-            is_current = not ensemble.joined_s and self.data.zxid == simulation.migration.legacy_zxid
-            require(is_current and simulation.phase is Phase.FROZEN, "M8", f"{self.server} starts from other data")
-            simulation.data = self.data
-            ensemble.load(self.data)
-        self.data = simulation.data
-        ensemble.start_server(self.server)
+        self._may_fail()
+        self._start_zookeeper()
+        yield 0.01
+        self._may_fail(self.zookeeper.listens is not wanted)
 
     # ---- at the member
 
@@ -245,10 +331,8 @@ class Site:
     async def _propose(self, step: Step) -> None:
         self.machine.boards.propose(step.board)
 
-    async def _export(self) -> Store:
-        control = self.machine.control
-        zxid = (await control.freeze())["zxid"]
-        return Store.exported(zxid, control.snapshot(zxid))
+    async def _export(self, zxid: int) -> Store:
+        return Store.exported(zxid, self.machine.control.snapshot(zxid))
 
     def _ask(self, request: Callable[[], Coroutine[Any, Any, Any]]) -> Waits:
         """The member's answer. None if it refuses, or ends first."""

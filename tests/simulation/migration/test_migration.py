@@ -15,7 +15,7 @@ from znoded.migrate import comparison, link, resync
 from znoded.migrate.differences import Kind, differences
 from znoded.migrate.follower import Follower
 from znoded.migrate.in_place import steps
-from znoded.migrate.in_place.steps import Action, next_step
+from znoded.migrate.in_place.steps import Action, Step, next_step
 from znoded.tree.migration import apply
 
 #: By hand and in place, each with proxies and without.
@@ -41,6 +41,9 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "follow after an outage", "attach at a proxy", "abandoned session", "retreat", "verify", "another pzxid",
         "fewer creates", "harmless difference", "skipped txn", "sessions waived", "other checks waived",
         "undo in phase FOLLOWING", "undo in phase OWN", "killed at RESTART_ZOOKEEPER", "killed at EXPORT",
+        "only the fence stops ZooKeeper", "version-2 is emptied", "migrated by 0.4", "thaw", "the operator stays",
+        *(f"{fault} in phase {phase}" for fault in ("reboot", "files put back") for phase in ("FOLLOWING", "FROZEN")),
+        *(f"{name} fails" for name in ("START_MEMBER", "RESTART_ZOOKEEPER", "STOP_ZOOKEEPER", "EXPORT")),
         *(action.name for action in Action),
         "notification", "acknowledged and kept", "ZooKeeper's leader dies in phase FOLLOWING",
         *(f"a member ends in phase {phase}" for phase in ("FOLLOWING", "OWN", "FROZEN", "DIVERGED")),
@@ -69,10 +72,17 @@ def _no_loss(*arguments, **options):
 
 def _keeps_old_data(machine, cluster, is_undo):
     """It takes the data from before the cutover for the export."""
-    step = next_step(replace(machine, has_data=False), cluster, is_undo)
-    if step.action is Action.EXPORT and cluster.phase == "frozen":
-        return next_step(replace(machine, exported_zxid=cluster.zxid), cluster, is_undo)
-    return step
+    is_frozen = cluster and cluster.phase == "frozen"
+    seen = replace(machine, first_zxid=cluster.zxid) if is_frozen else replace(machine, has_data=False)
+    return next_step(seen if is_undo else machine, cluster, is_undo)
+
+
+def _remembers_the_edit(machine, cluster, is_undo):
+    return next_step(replace(machine, is_edited=not machine.is_original), cluster, is_undo)
+
+
+def _thaws_at_once(machine, cluster):
+    return Step(Action.THAW, "thawing")
 
 
 FAULTS = {
@@ -87,6 +97,9 @@ FAULTS = {
 FAULTS_IN_PLACE = {
     "no turn waits for a server to rejoin": (steps, "SERVING_MODES", (*steps.SERVING_MODES, "")),
     "an undo keeps outdated data": (steps, "next_step", _keeps_old_data),
+    "an edit is remembered": (steps, "next_step", _remembers_the_edit),
+    "a failed undo thaws at once": (steps, "_call_off", _thaws_at_once),
+    "a failed step is not taken back": (steps, "MAX_FAILURES", 0),
 }
 #: What a run needs to meet a fault. The test makes that certain, so that it need not try many seeds.
 NEEDED = {

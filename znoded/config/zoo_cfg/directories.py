@@ -8,7 +8,7 @@ import re
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.translation import Translation
-from znoded.config.zookeeper_data import find_zookeeper_data
+from znoded.config.zookeeper_data import find_zookeeper_data, why_fenced
 
 
 def put_directories(result: Translation) -> None:
@@ -27,6 +27,9 @@ def put_directories(result: Translation) -> None:
         result.refuse("dataDir", f"is missing: it must be the path of a directory, unless --data-dir gives one{hint}")
     elif log_dir and log_dir != data_dir:
         result.put("log.dir", log_dir, "dataLogDir")
+    used = given if isinstance(given, str) else data_dir
+    if used and not is_znoded_directory(used) and (why := why_fenced(data_dir, log_dir)):
+        result.refuse("dataDir", f"must not be used: {why}")
     if (result.text("datadir.autocreate") or "true").lower() != "true":
         for path in (result.result("data_dir"), result.result("log.dir")):
             if path and not os.path.isdir(path):

@@ -95,16 +95,15 @@ class Handover:
             await self._withhold()
 
     async def take_ports(self) -> None:
-        """Raises StepRefused."""
+        """The command may have removed the file while this member was starting. Raises StepRefused."""
         async with self._lock:
-            if self.has_ports:
-                return
             try:
-                for each in self._ports:
+                for each in () if self.has_ports else self._ports:
                     await each.resume()
                 self._files.replace(self._path, b"")
             except (CannotListenError, TlsFilesError, OSError) as error:
-                await self._withhold()
+                if not self.has_ports:
+                    await self._withhold()
                 raise StepRefused(f"the member cannot take over ZooKeeper's ports: {error}") from error
             self.has_ports = True
 

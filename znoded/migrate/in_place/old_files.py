@@ -1,31 +1,46 @@
-"""The files of this machine's ZooKeeper. Each change can be repeated after a crash, and none deletes anything."""
+"""The files of this machine's ZooKeeper. Each change can be repeated after a crash, and none deletes its data."""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
+import struct
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
+from znoded.config.zookeeper_data import ASIDE, FENCE
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.jute.primitives import encode_buffer
 from znoded.migrate.data_dir import FOLDER
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.exporter import write_export
 from znoded.migrate.in_place.plan import Edit, Plan
-from znoded.migrate.in_place.work_dir import Mark, WorkDir, give_to
+from znoded.migrate.in_place.work_dir import Mark, WorkDir, give_to, write_file
+from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.storage.files import Files
 
-ASIDE = ".before-znoded"
+_FENCE_TEXT = b"""
+This file keeps ZooKeeper from starting: znoded migrate run has moved its clients and its data to znoded.
+Without it, ZooKeeper would serve an empty or outdated tree. To go back, use znoded migrate run --undo.
+"""
+#: The newest snapshot, with no sessions, no ACLs, and a znode whose path is null. ZooKeeper skips a snapshot that is
+#: cut short or gives an IOException. This one gives a NullPointerException, which ends it whatever else is there.
+_FENCE_CONTENT = struct.pack(">4siqiii", b"ZKSN", 2, -1, 0, 0, -1) + encode_buffer(_FENCE_TEXT)
+_FENCE_CONTENT += bytes(8 + 60) + encode_buffer(b"/")  # the znode's ACL and Stat, and the end of the tree
+#: ZooKeeper may run as another user, and skips a snapshot that it cannot read.
+_READABLE = 0o644
+_DATA_FILE = re.compile(r"(snapshot|log)\.([0-9a-f]+)(?:\.gz|\.snappy)?")
 
 
 class OldFiles:
     """Its methods raise OSError."""
 
     def __init__(self, plan: Plan, work_dir: WorkDir) -> None:
-        self._edits, self._work_dir = plan.edits, work_dir
+        self._edits, self._server, self._work_dir = plan.edits, plan.server, work_dir
         self._folders = [Path(directory, FOLDER) for directory in plan.directories]
+        self._fences = [folder / FENCE for folder in self._folders]
         self._myid = Path(plan.directories[0], "myid")
         self._myid_aside = Path(f"{self._myid}{ASIDE}")
 
@@ -40,37 +55,63 @@ class OldFiles:
                     "on every machine and begin again"
                 )
 
+    @property
+    def is_edited(self) -> bool:
+        return all(_text_of(edit) == edit.after for edit in self._edits)
+
+    @property
+    def is_original(self) -> bool:
+        """Nothing is left to restore. Before an edit and after a restore, the files are the operator's to change."""
+        return not self._work_dir.has(Mark.EDITING) and all(_text_of(edit) != edit.after for edit in self._edits)
+
     def edit(self) -> None:
-        if not self._work_dir.has(Mark.EDITING):
+        if self.is_original:
             self.check_unchanged()
-            self._work_dir.record(Mark.EDITING)
+        self._work_dir.record(Mark.EDITING)
         for edit in self._edits:
-            _overwrite(edit, edit.after)
-        self._work_dir.record(Mark.EDITED)
+            self._replace(edit, edit.after)
 
     def restore(self) -> None:
-        """A file that somebody else has changed meanwhile is saved first."""
         for edit in self._edits:
-            if (text := _text_of(edit)) not in (edit.before, edit.after, None):
-                self._work_dir.save(f"{os.path.basename(edit.path)}.replaced", str(text).encode("latin-1"))
-        self._work_dir.erase(Mark.EDITED)
-        for edit in self._edits:
-            _overwrite(edit, edit.before)
+            self._replace(edit, edit.before)
         self._work_dir.erase(Mark.EDITING)
 
-    # ---- myid, without which no server of an ensemble starts
+    def _replace(self, edit: Edit, text: str) -> None:
+        """A file that somebody else has changed meanwhile is saved first."""
+        if (found := _text_of(edit)) not in (edit.before, edit.after, None):
+            self._work_dir.save(f"{os.path.basename(edit.path)}.replaced", str(found).encode("latin-1"))
+        _overwrite(edit, text)
+
+    # ---- the fence, and myid
 
     @property
     def is_disabled(self) -> bool:
-        return os.path.lexists(self._myid_aside) or not self._myid.exists()
+        return all(path.exists() for path in self._fences) and not self._myid.exists()
+
+    @property
+    def is_enabled(self) -> bool:
+        return self._myid.exists() and not any(map(os.path.lexists, (*self._fences, self._myid_aside)))
+
+    def fence(self) -> None:
+        """ZooKeeper cannot start any more. One that runs is not disturbed."""
+        for path in self._fences:
+            if not path.exists():
+                _make_directory(path.parent)
+                write_file(path, _FENCE_CONTENT, _owner_of(path.parent), _READABLE)
 
     def disable(self) -> None:
+        """For a ZooKeeper that is fenced and has stopped."""
         if self._myid.exists():
             self._rename(self._myid, self._myid_aside)
 
     def enable(self) -> None:
         if os.path.lexists(self._myid_aside):
             self._rename(self._myid_aside, self._myid)
+        if not self._myid.exists():
+            write_file(self._myid, b"%d\n" % self._server, _owner_of(self._myid.parent), _READABLE)
+        for path in filter(os.path.lexists, self._fences):
+            path.unlink()
+            Files().sync_directory(str(path.parent))
 
     @staticmethod
     def _rename(source: Path, target: Path) -> None:
@@ -81,12 +122,22 @@ class OldFiles:
 
     @property
     def data_files(self) -> list[Path]:
-        return [path for folder in self._folders if folder.is_dir() for path in folder.iterdir() if path.is_file()]
+        paths = (path for folder in self._folders if folder.is_dir() for path in folder.iterdir())
+        return [path for path in paths if path.is_file() and path.name != FENCE]
 
     @property
-    def exported_zxid(self) -> int | None:
-        found = re.fullmatch(r"snapshot\.([0-9a-f]+)", " ".join(path.name for path in self.data_files))
-        return int(found[1], 16) if found else None
+    def first_zxid(self) -> int | None:
+        """Of the oldest snapshot."""
+        return min((zxid for kind, zxid in self._names if kind == "snapshot"), default=None)
+
+    @property
+    def last_zxid(self) -> int:
+        """At least that of the first write since the oldest snapshot, if there was one. An election is no write."""
+        return max((zxid for _, zxid in self._names if zxid % (1 << EPOCH_SHIFT)), default=0)
+
+    @property
+    def _names(self) -> list[tuple[str, int]]:
+        return [(found[1], int(found[2], 16)) for path in self.data_files if (found := _DATA_FILE.fullmatch(path.name))]
 
     def set_data_aside(self) -> None:
         """The folders themselves stay: they may be links or mount points."""
@@ -100,20 +151,26 @@ class OldFiles:
                 Files().sync_directory(str(directory))
 
     def import_export(self, zxid: int, snapshot: Iterable[bytes]) -> None:
-        """Make the cluster's export ZooKeeper's only data. Raises MigrationError."""
+        """Make the cluster's export ZooKeeper's only data, behind the fence. Raises MigrationError."""
         staging, folder = self._work_dir.path / "export", self._folders[0]
         shutil.rmtree(staging, ignore_errors=True)
         path = write_export(str(staging), zxid, snapshot)
+        self.fence()
         self.set_data_aside()
-        if not folder.exists():
-            folder.mkdir()
-            give_to(folder, _owner_of(folder.parent))
         # Under another name until it is whole, in case the folder is on another file system.
         unfinished = Path(shutil.move(path, folder / "unfinished.tmp"))
         give_to(unfinished, _owner_of(folder))
         with unfinished.open("rb") as file:
             os.fsync(file.fileno())
         self._rename(unfinished, folder / path.name)
+
+
+def _make_directory(path: Path) -> None:
+    if not path.is_dir():
+        _make_directory(path.parent)
+        path.mkdir()
+        give_to(path, _owner_of(path.parent))
+        Files().sync_directory(str(path.parent))
 
 
 def _owner_of(path: Path) -> tuple[int, int]:

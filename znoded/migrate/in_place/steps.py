@@ -6,12 +6,15 @@
                        +--------+---------------------------------------------------------+-> RETURNED -> LEAVING
 
 The stages and the turn are on the replicated `Board`. A ZooKeeper server that runs is restarted only in its machine's
-turn, and a turn begins only while all servers are in the quorum.
+turn, and only while all servers are in the quorum. A stage says what the other machines may rely on. It says nothing
+about files, ports and processes: configuration management and reboots change those at any time.
+
+A command whose step has failed goes on with `Machine.failures` set. It then only restores service, and gives up.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum, auto
 
@@ -19,6 +22,10 @@ from znoded.tree.migration.board import Board
 
 #: What `srvr` calls a server that is in the quorum.
 SERVING_MODES = ("leader", "follower", "observer")
+#: After more, a command no longer tries to restore service.
+MAX_FAILURES = 2
+#: The key of the `Freeze` among the board's stages. No server has this id, so version 0.4 ignores it.
+FREEZE_KEY = -1
 
 
 class Stage(IntEnum):
@@ -31,14 +38,29 @@ class Stage(IntEnum):
     AGREED = 2
     #: The member has the client ports, and ZooKeeper has rejoined without them.
     MOVED = 3
-    #: ZooKeeper is stopped, and its data is set aside.
+    #: ZooKeeper is stopped and fenced, and has taken no write from an export.
     STANDBY = 4
-    #: The frozen cluster's tree is in ZooKeeper's data directory.
+    #: The frozen cluster's tree is in ZooKeeper's data directory, and ZooKeeper may be running from it.
     EXPORTED = 5
     #: ZooKeeper has its files and ports back.
     RETURNED = 6
     #: It has seen that no machine needs the cluster any more.
     LEAVING = 7
+
+
+class Freeze(IntEnum):
+    """Whether an undo may thaw the cluster. The numbers are stored."""
+
+    #: If it is frozen, that was done by hand or by version 0.4, and there may be exports anywhere.
+    FOREIGN = 0
+    #: The undo freezes it, so the stages tell where the exports are.
+    PLANNED = 1
+    #: The machines go back to STANDBY, and no ZooKeeper is started.
+    CALLED_OFF = 2
+    #: None is at EXPORTED. This holds until the cluster has thawed, so a late request cannot end the next freeze.
+    THAWING = 3
+    #: ZooKeeper has taken a write from an export. The undo can only go on.
+    SERVED = 4
 
 
 class Listens(Enum):
@@ -61,16 +83,22 @@ class Action(Enum):
     SET_BOARD = auto()
     EDIT_FILES = auto()
     RESTORE_FILES = auto()
-    #: Enable ZooKeeper, run the restart command, and wait until it listens where its files say.
+    #: Remove the fence, and put `myid` back.
+    ENABLE_ZOOKEEPER = auto()
+    #: Run the restart command, and wait until ZooKeeper listens where its files say.
     RESTART_ZOOKEEPER = auto()
-    #: Run the stop command, wait until it listens nowhere, and disable it.
+    #: Fence it, run the stop command, wait until it listens nowhere, and set `myid` aside.
     STOP_ZOOKEEPER = auto()
     TAKE_PORTS = auto()
     RELEASE_PORTS = auto()
+    #: Let a member that does not run start without the ports.
+    FORGET_PORTS = auto()
     CUT_OVER = auto()
     SET_DATA_ASIDE = auto()
-    #: Freeze the cluster unless it is frozen, and write its tree into ZooKeeper's data directory.
+    FREEZE = auto()
+    #: Write the frozen cluster's tree into ZooKeeper's data directory, behind the fence.
     EXPORT = auto()
+    THAW = auto()
     #: The ends of a run: migrated; undone, so that the member is stopped and its files are put away; or neither.
     DONE = auto()
     LEAVE = auto()
@@ -99,7 +127,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What a machine sees of itself. All but `is_confirmed` survives a crash of the command."""
+    """What a machine sees of itself. Only `is_confirmed`, `has_lost_cluster` and `failures` are the command's own."""
 
     server: int
     #: Every ZooKeeper server id, with the mode that its machine tells now: empty if that is not known.
@@ -110,26 +138,43 @@ class Machine:
     is_confirmed: bool = False
     has_agreed: bool = False
     may_leave: bool = False
-    #: Both are false after a crash in the middle of an edit.
+    #: Both are false after a crash in the middle of an edit, or when somebody else has replaced an edited file.
     is_edited: bool = False
     is_original: bool = True
-    #: ZooKeeper cannot start, because `myid` is set aside.
+    #: ZooKeeper is fenced and has no `myid`, or the opposite. Both are false in between.
     is_disabled: bool = False
-    #: ZooKeeper's directories have snapshots or logs.
+    is_enabled: bool = True
+    #: ZooKeeper's directories have files beside the fence.
     has_data: bool = True
-    #: If they have one snapshot and nothing else, its zxid.
-    exported_zxid: int | None = None
+    #: The zxid of the oldest snapshot among them, and the highest zxid of a write that their names show.
+    first_zxid: int | None = None
+    last_zxid: int = 0
     #: ZooKeeper answers at the client address of every server. Needed only for an undo that finds no cluster.
     is_all_public: bool = False
+    #: This command has not reached a leader for the whole of its timeout.
+    has_lost_cluster: bool = False
+    #: The other machines at which no command answers.
+    unattended: Collection[int] = ()
+    observers: Collection[int] = ()
+    #: How many steps of this command have failed. While `is_urgent` holds, a step that takes too long has failed.
+    failures: int = 0
 
 
 _EDIT = Step(Action.EDIT_FILES, "taking the client ports out of ZooKeeper's configuration")
 _RESTORE = Step(Action.RESTORE_FILES, "restoring ZooKeeper's configuration")
+_ENABLE = Step(Action.ENABLE_ZOOKEEPER, "removing the fence from ZooKeeper's data directory")
+_STOP = Step(Action.STOP_ZOOKEEPER, "fencing and stopping ZooKeeper")
+_TAKE_PORTS = Step(Action.TAKE_PORTS, "opening the client ports at the member")
+_FAILED = Step(Action.GIVE_UP, "a step has failed")
 
 
 def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
     """`cluster` is None if the member does not run or reaches no leader."""
-    if is_undo and (leaving := _leave(machine, cluster)):
+    if machine.failures > MAX_FAILURES or (machine.failures and not (machine.member_runs and machine.has_agreed)):
+        return _FAILED
+    if not machine.member_runs and machine.has_ports and machine.zookeeper is Listens.PUBLIC:
+        return Step(Action.FORGET_PORTS, "ZooKeeper has the client ports again; the member starts without them")
+    if is_undo and not machine.failures and (leaving := _leave(machine, cluster)):
         return leaving
     if not machine.member_runs:
         return Step(Action.START_MEMBER, "starting the member")
@@ -139,22 +184,33 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
         return Step(Action.GIVE_UP, "the cluster has diverged from ZooKeeper; znoded migrate status says what to do")
     if cluster.phase == "switching":
         return _wait("the cluster to change its phase")
+    if machine.failures:
+        return _recover(machine, cluster, is_undo)
     return _backward(machine, cluster) if is_undo else _forward(machine, cluster)
+
+
+def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
+    """Whether clients may be waiting for the next step."""
+    return bool(machine.failures or (cluster and cluster.phase == "frozen"))
 
 
 def _forward(machine: Machine, cluster: Cluster) -> Step:
     board = cluster.board
+    stage = _stage(board, machine.server)
+    if cluster.phase in ("own", "none"):
+        return _after_cutover(machine, board)
+    if cluster.phase == "frozen" and stage >= Stage.STANDBY and freeze_of(board) is not Freeze.SERVED:
+        return _call_off(machine, cluster)
     if board.is_undoing:
         return Step(Action.GIVE_UP, "the migration is being undone: run the command with --undo on this machine too")
     if cluster.phase == "frozen":
         return Step(Action.GIVE_UP, "the cluster is frozen for an export; go back with --undo, or abort the export")
-    if cluster.phase != "following":
-        return _after_cutover(machine)
     if board.turn == machine.server:
         return _move(machine, board)
-    stage = _stage(board, machine.server)
-    if stage is Stage.MOVED and machine.zookeeper is Listens.NOWHERE:
-        return Step(Action.RESTART_ZOOKEEPER, "ZooKeeper is down: starting it")
+    if stage >= Stage.MOVED and machine.zookeeper is Listens.PUBLIC:
+        return _reach(Stage.AGREED, machine, board, "ZooKeeper has the client ports again, and needs another turn")
+    if stage >= Stage.MOVED and (repair := _keep_moved(machine)):
+        return repair
     if not cluster.is_linked:
         return _wait("the cluster to follow ZooKeeper's leader")
     if stage < Stage.AGREED:
@@ -163,6 +219,8 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
         return _wait(f"the command at {_named(behind)}")
     if remaining := _before(Stage.MOVED, machine, board):
         return _take_turn(machine, board, remaining)
+    if machine.unattended:  # its ZooKeeper would not be fenced
+        return _wait(f"the command at {_named(machine.unattended)}")
     return Step(Action.CUT_OVER, "cutting over")
 
 
@@ -184,22 +242,58 @@ def _take_turn(machine: Machine, board: Board, remaining: list[int]) -> Step:
     """`remaining` are the servers that have yet to be restarted."""
     if board.turn is not None:
         return _wait(f"{_named([board.turn])}, whose turn it is")
-    if absent := [server for server, mode in machine.modes.items() if mode not in SERVING_MODES]:
-        return _wait(f"{_named(absent)}: ZooKeeper must be in the quorum there, and the command must run")
+    if waiting := _wait_for_quorum(machine, machine.modes):
+        return waiting
     first = min(remaining, key=lambda server: (machine.modes[server] == "leader", server))
     if first != machine.server:
         return _wait(f"{_named([first])}, whose turn it is")
     return _set(board, "it is this machine's turn", turn=machine.server)
 
 
+def _wait_for_quorum(machine: Machine, servers: Iterable[int]) -> Step | None:
+    if absent := [server for server in servers if machine.modes[server] not in SERVING_MODES]:
+        return _wait(f"{_named(absent)}: ZooKeeper must be in the quorum there, and the command must run")
+    return None
+
+
+def _wait_to_stop(machine: Machine) -> Step | None:
+    """A turn may have begun long ago."""
+    return _wait_for_quorum(machine, machine.modes.keys() - {machine.server})
+
+
 def _move(machine: Machine, board: Board) -> Step:
+    if machine.zookeeper is Listens.PUBLIC and (waiting := _wait_to_stop(machine)):
+        return waiting
     if not machine.is_edited:
         return _EDIT
     if machine.zookeeper is not Listens.PRIVATE:
-        return Step(Action.RESTART_ZOOKEEPER, "restarting ZooKeeper without its client ports")
+        return _restart(machine, "restarting ZooKeeper without its client ports")
     if not machine.has_ports:
-        return Step(Action.TAKE_PORTS, "opening the client ports at the member")
+        return _TAKE_PORTS
     return _end_turn(Stage.MOVED, machine, board)
+
+
+def _keep_moved(machine: Machine) -> Step | None:
+    """None if the member has the client ports, and ZooKeeper runs without them and would restart without them."""
+    if not machine.has_ports:
+        return _TAKE_PORTS
+    if not machine.is_edited:
+        return _EDIT
+    return _restart(machine, "starting ZooKeeper") if machine.zookeeper is Listens.NOWHERE else None
+
+
+def _restart(machine: Machine, text: str) -> Step:
+    return _enable(machine) or Step(Action.RESTART_ZOOKEEPER, text)
+
+
+def _enable(machine: Machine) -> Step | None:
+    if not machine.is_enabled and not machine.has_data:
+        return Step(
+            Action.GIVE_UP,
+            "ZooKeeper is fenced on this machine and has no data. Once the other servers have a quorum, empty its "
+            "version-2 directories, put myid back, start it, and repeat the command",
+        )
+    return None if machine.is_enabled else _ENABLE
 
 
 def _end_turn(stage: Stage, machine: Machine, board: Board) -> Step:
@@ -208,14 +302,25 @@ def _end_turn(stage: Stage, machine: Machine, board: Board) -> Step:
     return _reach(stage, machine, replace(board, turn=None), "ZooKeeper has rejoined its ensemble")
 
 
-def _after_cutover(machine: Machine) -> Step:
+def _after_cutover(machine: Machine, board: Board) -> Step:
     if not machine.has_agreed:
         return Step(Action.GIVE_UP, "the cluster does not follow ZooKeeper, and this command has not cut it over")
-    if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
-        return Step(Action.STOP_ZOOKEEPER, "the cluster orders the writes; stopping ZooKeeper")
-    if not machine.has_ports:
-        return Step(Action.TAKE_PORTS, "opening the client ports at the member")
+    if step := _retire(machine):
+        return step
+    if board.is_undoing and _stage(board, machine.server) >= Stage.STANDBY:
+        return _reset(machine, replace(board, is_undoing=False), "the undo is called off")
     return Step(Action.DONE, "migrated: znoded serves ZooKeeper's clients on this machine")
+
+
+def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
+    """None if the member serves this machine's clients, and ZooKeeper cannot."""
+    if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
+        return _STOP
+    if not machine.has_ports:
+        return _TAKE_PORTS
+    if machine.has_data and not keeps_data:
+        return Step(Action.SET_DATA_ASIDE, "setting ZooKeeper's outdated data aside")
+    return None
 
 
 # ---- undo
@@ -225,7 +330,9 @@ def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
     """The last steps of an undo, or None while a machine may need this one. None has moved before all have agreed."""
     leave = Step(Action.LEAVE, "stopping the member")
     if cluster is None:
-        is_unneeded = not machine.has_agreed or machine.may_leave or (machine.is_all_public and not machine.is_disabled)
+        # A server that got its ports from anybody but this command may be outdated, which only the cluster knows.
+        is_returned = machine.is_all_public and machine.is_enabled and (machine.is_original or machine.has_lost_cluster)
+        is_unneeded = not machine.has_agreed or machine.may_leave or is_returned
         return (leave if machine.is_original else _RESTORE) if is_unneeded else None
     board = cluster.board
     if not machine.has_agreed:
@@ -250,56 +357,146 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
     if not board.is_undoing:
         return _set(board, "undoing the migration", is_undoing=True)
     if cluster.phase != "following":
-        return _hand_data_back(machine, cluster)
+        return _prepare_freeze(machine, board) if cluster.phase == "own" else _hand_data_back(machine, cluster)
     if board.turn == machine.server:
-        return _give_back(machine, board)
-    stage = _stage(board, machine.server)
-    if stage >= Stage.MOVED and machine.zookeeper is Listens.NOWHERE:
-        return Step(Action.RESTART_ZOOKEEPER, "starting ZooKeeper")
+        return _give_back(machine, board, Stage.RETURNED)
+    if repair := _keep_running(machine, board):
+        return repair
     remaining = [each for each in _before(Stage.RETURNED, machine, board) if _stage(board, each) >= Stage.MOVED]
     if remaining or board.turn is not None:
         return _take_turn(machine, board, remaining)
     return Step(Action.RECORD_MAY_LEAVE, "ZooKeeper has all client ports")
 
 
-def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
+def _keep_running(machine: Machine, board: Board) -> Step | None:
+    """Outside this machine's turn, while the cluster follows."""
+    stage = _stage(board, machine.server)
+    if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
+        return None
+    if stage < Stage.RETURNED:
+        return _keep_moved(machine)
+    return _restart(machine, "starting ZooKeeper") if machine.zookeeper is Listens.NOWHERE else None
+
+
+def _prepare_freeze(machine: Machine, board: Board) -> Step:
     """Writes wait from the freeze on, so all that can be done before it comes first, on every machine."""
-    board, stage = cluster.board, _stage(cluster.board, machine.server)
-    if cluster.phase == "own" and (board.turn is not None or max(board.stages.values(), default=0) > Stage.STANDBY):
-        stages = dict.fromkeys(machine.modes, Stage.MOVED)
-        return _set(board, "the cluster has taken writes since the last export", turn=None, stages=stages)
-    if stage < Stage.STANDBY:
-        if not machine.is_edited and (machine.has_ports or not machine.is_original):  # after a cutover by hand
-            return _EDIT
-        if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
-            return Step(Action.STOP_ZOOKEEPER, "stopping ZooKeeper")
-        if machine.has_data:
-            return Step(Action.SET_DATA_ASIDE, "setting ZooKeeper's outdated data aside")
+    has_thawed = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
+    if has_thawed or board.turn is not None:
+        return _reset(machine, board, "the cluster takes writes, so any earlier export is outdated")
+    if step := _stand_by(machine, board, keeps_data=False):
+        return step
+    if machine.server != min(machine.modes):  # a second request could arrive after a thaw
+        return _wait(f"{_named([min(machine.modes)])} to freeze the cluster")
+    if machine.unattended:
+        return _wait(f"the command with --undo at {_named(machine.unattended)}")
+    if freeze_of(board) is not Freeze.PLANNED:
+        return _set_freeze(Freeze.PLANNED, board, "all machines are ready for the export")
+    return Step(Action.FREEZE, "freezing the cluster; writes wait until ZooKeeper has started")
+
+
+def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
+    """None if this machine is ready for an export, and the others have been."""
+    if step := _retire(machine, keeps_data):
+        return step
+    if not machine.is_edited:
+        return _EDIT
+    if _stage(board, machine.server) < Stage.STANDBY:
         return _reach(Stage.STANDBY, machine, board, "ready for the export")
-    if behind := _before(Stage.STANDBY, machine, board):
-        return _wait(f"the command with --undo at {_named(behind)}")
-    if stage < Stage.EXPORTED:
-        if cluster.phase == "own" or machine.exported_zxid != cluster.zxid:
-            return Step(Action.EXPORT, "exporting the tree; writes wait until ZooKeeper has started")
+    behind = _before(Stage.STANDBY, machine, board)
+    return _wait(f"the command with --undo at {_named(behind)}") if behind else None
+
+
+def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
+    board, stage = cluster.board, _stage(cluster.board, machine.server)
+    if freeze_of(board) in (Freeze.CALLED_OFF, Freeze.THAWING):
+        return _call_off(machine, cluster)
+    has_export = machine.first_zxid == cluster.zxid or (stage is Stage.EXPORTED and machine.last_zxid > cluster.zxid)
+    if stage < Stage.EXPORTED or not has_export:
+        if step := _stand_by(machine, board, keeps_data=has_export):
+            return step
+        if not has_export:
+            return Step(Action.EXPORT, "exporting the tree")
         return _reach(Stage.EXPORTED, machine, board, "the tree is exported")
-    if behind := _before(Stage.EXPORTED, machine, board):
+    if freeze_of(board) is not Freeze.SERVED and (behind := _before(Stage.EXPORTED, machine, board)):
         return _wait(f"the export at {_named(behind)}")
-    if machine.zookeeper is Listens.NOWHERE:
-        return Step(Action.RESTART_ZOOKEEPER, "starting ZooKeeper")
-    return _wait("the cluster to follow ZooKeeper's leader")
+    return _keep_running(machine, board) or _wait("the cluster to follow ZooKeeper's leader")
 
 
-def _give_back(machine: Machine, board: Board) -> Step:
+def _give_back(machine: Machine, board: Board, stage: Stage) -> Step:
+    if machine.zookeeper is Listens.PRIVATE and (waiting := _wait_to_stop(machine)):
+        return waiting if machine.has_ports else _TAKE_PORTS
+    if step := _enable(machine):
+        return step
     if not machine.is_original:
         return _RESTORE
     if machine.has_ports:
         return Step(Action.RELEASE_PORTS, "closing the client ports at the member")
     if machine.zookeeper is not Listens.PUBLIC:
         return Step(Action.RESTART_ZOOKEEPER, "restarting ZooKeeper with its client ports")
-    return _end_turn(Stage.RETURNED, machine, board)
+    return _end_turn(stage, machine, board)
+
+
+# ---- after a failure
+
+
+def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
+    """Restore the service that this command has stopped, and give up."""
+    board = cluster.board
+    if cluster.phase == "frozen":
+        return _FAILED if freeze_of(board) in (Freeze.FOREIGN, Freeze.SERVED) else _call_off(machine, cluster)
+    if cluster.phase != "following":
+        return _FAILED
+    if board.turn == machine.server:
+        return _take_turn_back(machine, board, is_undo)
+    # ZooKeeper may have been stopped for a thaw just as the cluster began to follow it.
+    is_missed = freeze_of(board) > Freeze.PLANNED and not cluster.is_linked
+    return (_keep_running(machine, board) if is_missed else None) or _FAILED
+
+
+def _take_turn_back(machine: Machine, board: Board, is_undo: bool) -> Step:
+    """The client ports go to their last owner. If that is ZooKeeper and it fails again, the member serves them."""
+    if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
+        return _give_back(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)
+    step = _keep_moved(machine) or _end_turn(Stage.MOVED, machine, board)
+    return _FAILED if step.action is Action.RESTART_ZOOKEEPER and machine.failures > 1 else step
+
+
+def _call_off(machine: Machine, cluster: Cluster) -> Step:
+    """Thaw once every export is fenced, unless ZooKeeper has taken a write from one."""
+    board = cluster.board
+    if freeze_of(board) is Freeze.THAWING:
+        return Step(Action.THAW, "thawing the cluster")
+    if freeze_of(board) is not Freeze.CALLED_OFF:
+        return _set_freeze(Freeze.CALLED_OFF, board, "calling off the freeze")
+    exported = [each for each in machine.modes if _stage(board, each) is Stage.EXPORTED]
+    if machine.server not in exported:
+        if exported:
+            return _wait(f"{_named(exported)} to start ZooKeeper, or to fence its export")
+        return _set_freeze(Freeze.THAWING, board, "no export has served, and all are fenced")
+    if machine.last_zxid > cluster.zxid:
+        return _set_freeze(Freeze.SERVED, board, "ZooKeeper has taken a write, so the cluster must not thaw")
+    voters = machine.modes.keys() - set(machine.observers)
+    may_elect = machine.zookeeper is not Listens.NOWHERE and 2 * len(voters.intersection(exported)) > len(voters)
+    if may_elect and not machine.failures:
+        return _wait("the cluster to follow ZooKeeper's leader")
+    if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
+        return _STOP
+    return _reach(Stage.STANDBY, machine, board, "this machine's export is fenced")
 
 
 # ---- the board
+
+
+def freeze_of(board: Board) -> Freeze:
+    return Freeze(board.stages.get(FREEZE_KEY, Freeze.FOREIGN))
+
+
+def _set_freeze(freeze: Freeze, board: Board, text: str) -> Step:
+    return _set(board, text, stages={**board.stages, FREEZE_KEY: freeze})
+
+
+def _reset(machine: Machine, board: Board, text: str) -> Step:
+    return _set(board, text, turn=None, stages=dict.fromkeys(machine.modes, Stage.MOVED))
 
 
 def _stage(board: Board, server: int) -> Stage:

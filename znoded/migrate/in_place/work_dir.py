@@ -29,7 +29,6 @@ class Mark(Enum):
 
     AGREED = "agreed"
     EDITING = "editing"
-    EDITED = "edited"
     UNDO = "undo"
     MAY_LEAVE = "may-leave"
 
@@ -128,13 +127,14 @@ class WorkDir:
         return target
 
 
-def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None) -> None:
-    """Atomically and durably, for its owner's eyes only: it may have passwords."""
+def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None, mode: int = 0o600) -> None:
+    """Atomically and durably, by default for its owner's eyes only: it may have passwords."""
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=".znoded-")
     try:
         with open(descriptor, "wb") as file:
             file.write(content)
             file.flush()
+            os.fchmod(descriptor, mode)
             os.fsync(descriptor)
         if owner is not None:
             give_to(temporary, owner)

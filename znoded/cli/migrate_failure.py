@@ -1,0 +1,58 @@
+"""What `znoded migrate run` says when it gives up: the causes, whether clients are served, and what to do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import click
+
+from znoded.migrate.in_place.steps import Cluster, Freeze, Listens, Machine, freeze_of
+
+
+def failure_text(errors: Sequence[Exception]) -> str:
+    """The first is the cause. The others came while service was being restored."""
+    return "\nThen, while restoring service: ".join(dict.fromkeys(map(_text, errors)))
+
+
+def _text(error: Exception) -> str:
+    if isinstance(error, OSError) and error.filename:
+        return f"{error.filename}: {error.strerror}"
+    return error.message if isinstance(error, click.ClickException) else str(error)
+
+
+def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_options: str) -> Iterator[str]:
+    """For a machine that has agreed to the migration."""
+    if cluster is None or cluster.phase == "switching":
+        yield f"The cluster's state is not known here; znoded migrate status {admin_options} shows it."
+        if is_undo:
+            yield f"If it is frozen, writes wait. {_ways_out(Freeze.FOREIGN, admin_options)}"
+    elif cluster.phase == "frozen":
+        yield frozen_text(cluster, admin_options)
+    elif cluster.phase == "following":
+        if machine.zookeeper is Listens.PUBLIC or machine.has_ports:
+            owner = "ZooKeeper" if machine.zookeeper is Listens.PUBLIC else "The member"
+            yield f"{owner} has this machine's client ports."
+        else:
+            yield "NOBODY has this machine's client ports."
+        if machine.zookeeper is Listens.NOWHERE:
+            yield "ZooKeeper is DOWN on this machine."
+        if not cluster.is_linked:
+            yield "The cluster has no link to ZooKeeper's leader, and serves no client until it has one."
+    elif cluster.phase == "own" and is_undo:
+        yield "The undo has stopped, and the cluster takes writes. The commands on the other machines wait."
+        yield "To stay with znoded, end them, and run the command without --undo on every machine."
+
+
+def frozen_text(cluster: Cluster, admin_options: str) -> str:
+    return f"The cluster is FROZEN, and writes wait. {_ways_out(freeze_of(cluster.board), admin_options)}"
+
+
+def _ways_out(freeze: Freeze, admin_options: str) -> str:
+    go_on = "To go on, remove the cause and run the command with --undo on every machine."
+    if freeze is Freeze.SERVED:
+        return f"ZooKeeper has taken writes that a thaw would lose. {go_on}"
+    return (
+        f"{go_on}\nTo thaw the cluster and stay with znoded, end the undo and run the command without --undo on every "
+        "machine.\nIf a machine is lost or an export was made by hand, stop ZooKeeper everywhere, keep it stopped, and "
+        f"run: znoded export --live --abort {admin_options}"
+    )
