@@ -141,6 +141,13 @@ def test_servers_that_have_started_run_on_if_they_can_have_a_quorum_without_the_
     assert action(1, stages, "frozen", True, freeze=Freeze.CALLED_OFF, observers=observers, **STARTED) is then
 
 
+def test_an_undo_that_sees_its_freeze_end_fences_its_export_and_does_not_freeze_again():
+    def thawed(seen):
+        return action(1, [Stage.EXPORTED] * 3, "own", is_undo=True, has_seen_freeze=True, **seen)
+
+    assert [thawed(STARTED), thawed(FENCED)] == [Action.STOP_ZOOKEEPER, Action.GIVE_UP]
+
+
 def test_the_command_without_undo_calls_off_the_freeze_of_an_undo_and_no_other():
     assert freeze_of(step(1, [Stage.EXPORTED] * 3, "frozen", **STARTED).board) is Freeze.CALLED_OFF
     assert action(1, [Stage.EXPORTED] * 3, "frozen", freeze=Freeze.SERVED, **STARTED) is Action.GIVE_UP

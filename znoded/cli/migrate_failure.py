@@ -39,8 +39,8 @@ def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_
         if not cluster.is_linked:
             yield "The cluster has no link to ZooKeeper's leader, and serves no client until it has one."
     elif cluster.phase == "own" and is_undo:
-        yield "The undo has stopped, and the cluster takes writes. The commands on the other machines wait."
-        yield "To stay with znoded, end them, and run the command without --undo on every machine."
+        yield "The undo has stopped, and the cluster takes writes. To go on, remove the cause and repeat the undo."
+        yield "To stay with znoded, end the undo and run the command without --undo on every machine."
 
 
 def frozen_text(cluster: Cluster, admin_options: str) -> str:

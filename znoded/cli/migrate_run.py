@@ -33,6 +33,7 @@ from znoded.migrate.in_place.steps import (
     Listens,
     Machine,
     Step,
+    is_under_way,
     is_urgent,
     next_step,
 )
@@ -56,7 +57,7 @@ class Run:
         self._peers = Peers(plan, work_dir.read_offers())
         self._commands = Commands(plan.config_path, work_dir, options, self._progress)
         self.member = Member(plan, work_dir, options, self._progress)
-        self._has_verified = self._is_confirmed = self._has_given_up = False
+        self._has_verified = self._is_confirmed = self._has_given_up = self._has_seen_freeze = False
         self._errors: list[Exception] = []
         #: What the last look showed.
         self._machine: Machine | None = None
@@ -155,6 +156,7 @@ class Run:
     def _look(self) -> tuple[Machine, Cluster | None]:
         has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.answers()
         cluster = self.member.cluster() if member_runs else None
+        self._has_seen_freeze |= is_under_way(cluster)
         self._cluster_seen_s = time.monotonic() if cluster else self._cluster_seen_s
         zookeeper, mode = self._zookeeper()
         modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
@@ -189,6 +191,7 @@ class Run:
             has_lost_cluster=time.monotonic() > self._cluster_seen_s + self._options.timeout_s,
             unattended=unattended,
             observers=[int(number) for number, line in self._plan.offer.lines.items() if server_line(line).observer],
+            has_seen_freeze=self._has_seen_freeze,
             failures=len(self._errors),
         )
         return machine, cluster

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import signal
 import ssl
 
 from tests.interop.migration.ensemble import SETTINGS
 from tests.interop.migration.machines import RUN_TIMEOUT_S, Setup, running_site, there_and_back
 from tests.support.waiting import wait_until
+from znoded.migrate.in_place.processes import arguments_of, member_pid
 from znoded.testing.certificates import make_certificates
 
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
@@ -101,6 +103,64 @@ def test_an_undo_after_a_restart_command_that_hangs_and_then_a_new_migration(par
         site.run_everywhere("--undo")
         site.check_zookeeper_is_back()
         site.run_everywhere()
+        site.check_clients()
+
+
+def reboot_with_the_original_files(site, machines):
+    """ZooKeeper is the first to start, and nothing starts the members."""
+    for machine in machines:
+        for run in machine.runs:
+            run.process.kill()
+        if pid := member_pid(str(machine.work_dir / "data"), "znoded.toml"):
+            os.kill(pid, signal.SIGKILL)
+            wait_until(lambda pid=pid: not arguments_of(pid), "the member to end")
+        machine.server.kill()
+        for path, (content, *_) in site.original_files.items():
+            if path.is_relative_to(machine.server.directory):
+                path.write_bytes(content)
+        machine.start_zookeeper()
+
+
+def test_reboots_with_the_original_files_before_and_after_the_cutover(parts, tmp_path):
+    with running_site(parts, tmp_path, Setup()) as site:
+        for machine in site.machines:
+            machine.run()
+        first = wait_until(
+            lambda: next((each for each in site.machines if "has rejoined" in each.runs[-1].output), None),
+            site.outputs,
+            timeout_s=RUN_TIMEOUT_S,
+        )
+        reboot_with_the_original_files(site, [first])
+        wait_until(lambda: "Mode: " in site.srvr(first), "ZooKeeper to serve")
+        first.run()
+        wait_until(
+            lambda: all(each.runs[-1].has_succeeded() for each in site.machines), site.outputs, timeout_s=RUN_TIMEOUT_S
+        )
+        assert "needs another turn" in first.runs[-1].output
+        for machine in site.machines:  # one at a time, so that the sessions live
+            reboot_with_the_original_files(site, [machine])
+            assert wait_until(machine.server.process.poll, "ZooKeeper to fail") == 1
+            wait_until(machine.run().has_succeeded, site.outputs, timeout_s=RUN_TIMEOUT_S)
+        site.all_go_on("the machines have rebooted")
+        site.check_clients()
+
+
+def test_an_undo_that_cannot_start_zookeeper_thaws_the_cluster_and_can_be_repeated(parts, tmp_path):
+    """One server starts from its export, and is fenced again."""
+    with running_site(parts, tmp_path, Setup()) as site:
+        site.run_everywhere()
+        healthy, *masked = site.machines
+        healthy.run("--undo")
+        started = f"until [ -e {healthy.server.data_dir}/version-2/currentEpoch ]; do sleep 0.1; done"
+        for machine in masked:
+            machine.run("--undo", "--restart-command", f"{started}; echo masked; exit 1")
+        for run in (machine.runs[-1] for machine in site.machines):
+            status = wait_until(run.process.poll, site.outputs, timeout_s=RUN_TIMEOUT_S)
+            assert (status, "the cluster takes writes" in run.output) == (1, True), site.outputs()
+        site.all_go_on("the undo has failed")
+        site.check_zookeeper_is_fenced()
+        site.run_everywhere("--undo")
+        site.check_zookeeper_is_back()
         site.check_clients()
 
 

@@ -78,7 +78,7 @@ class Site:
         self.ending: Action | None = None
         self.step = Step(Action.WAIT, "")
         self._command: Waits | None = None
-        self._is_confirmed = False
+        self._is_confirmed = self._has_seen_freeze = False
         #: The steps of this command that have failed.
         self._failed: list[Action] = []
         #: When the command last looked, and when ZooKeeper last went down outside a turn.
@@ -155,10 +155,12 @@ class Site:
 
     def _steps(self) -> Waits:
         urgent_since_s = cluster_seen_s = self._world.now_s
+        self._has_seen_freeze = False
         while True:
             member_runs = self.machine.runs
             cluster = yield from self._ask(lambda: self.machine.boards.look())
             self._looked_s = self._world.now_s
+            self._has_seen_freeze |= steps.is_under_way(cluster)
             cluster_seen_s = self._looked_s if cluster else cluster_seen_s
             seen = self._seen(member_runs, has_lost_cluster=self._looked_s > cluster_seen_s + TIMEOUT_S)
             step = steps.next_step(seen, cluster, self.is_undo)
@@ -203,11 +205,13 @@ class Site:
             is_all_public=all(each.zookeeper.listens is Listens.PUBLIC and mode_of(each.server) for each in sites),
             has_lost_cluster=has_lost_cluster,
             unattended=[each.server for each in sites if not each.command_runs],
+            has_seen_freeze=self._has_seen_freeze,
             failures=len(self._failed),
         )
 
     def _end(self, step: Step, cluster: steps.Cluster | None) -> None:
-        if self._failed:
+        is_called_off = self.is_undo and self._has_seen_freeze and cluster and cluster.phase == "own"
+        if self._failed or is_called_off:
             self._check_service(cluster)
             self._simulation.command_failed(self)
             self._repeat_soon()

@@ -127,7 +127,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What a machine sees of itself. Only `is_confirmed`, `has_lost_cluster` and `failures` are the command's own."""
+    """What a machine sees of itself. Only `is_confirmed` and the last three fields end with the command."""
 
     server: int
     #: Every ZooKeeper server id, with the mode that its machine tells now: empty if that is not known.
@@ -151,11 +151,13 @@ class Machine:
     last_zxid: int = 0
     #: ZooKeeper answers at the client address of every server. Needed only for an undo that finds no cluster.
     is_all_public: bool = False
-    #: This command has not reached a leader for the whole of its timeout.
-    has_lost_cluster: bool = False
     #: The other machines at which no command answers.
     unattended: Collection[int] = ()
     observers: Collection[int] = ()
+    #: This command has not reached a leader for the whole of its timeout.
+    has_lost_cluster: bool = False
+    #: At one of its looks, `is_under_way` held.
+    has_seen_freeze: bool = False
     #: How many steps of this command have failed. While `is_urgent` holds, a step that takes too long has failed.
     failures: int = 0
 
@@ -192,6 +194,11 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
     """Whether clients may be waiting for the next step."""
     return bool(machine.failures or (cluster and cluster.phase == "frozen"))
+
+
+def is_under_way(cluster: Cluster | None) -> bool:
+    """Whether the cluster is frozen, and is not about to thaw."""
+    return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
 
 def _forward(machine: Machine, cluster: Cluster) -> Step:
@@ -380,6 +387,8 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
 
 def _prepare_freeze(machine: Machine, board: Board) -> Step:
     """Writes wait from the freeze on, so all that can be done before it comes first, on every machine."""
+    if machine.has_seen_freeze:
+        return _retire(machine) or Step(Action.GIVE_UP, "the undo has failed on another machine, or was called off")
     has_thawed = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
     if has_thawed or board.turn is not None:
         return _reset(machine, board, "the cluster takes writes, so any earlier export is outdated")
