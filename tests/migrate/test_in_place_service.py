@@ -104,6 +104,7 @@ def machines_of(tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_only_a_supervisors_sigterm_ends_the_member_with_the_command(machines_of):
     [machine] = machines_of(1)
     reader, writer = os.pipe()
@@ -142,12 +143,22 @@ def test_a_handover_that_fails_is_taken_back(machines_of):
     machine.run("--start-command", "echo no such unit; exit 5")
     machine.ends(1)
     assert ("no such unit" in machine.output, "migrated" in machine.output) == (True, False), machine.output
-    assert (machine.is_ready, first.wait()) == (True, 0)
+    assert (machine.output.count("handing the member"), machine.is_ready, first.wait()) == (1, True, 0)
 
     machine.run()
     machine.says(WAITS)
     os.kill(machine.pid, signal.SIGKILL)
     machine.ends(1)  # so that a supervisor of the command starts it again
+
+
+def test_a_member_that_was_started_by_hand_is_handed_over_too(machines_of):
+    [machine] = machines_of(1)
+    serve = [*ZNODED, "serve", "--config", machine.plan.config_path]
+    machine.runs.append(by_hand := subprocess.Popen(serve, cwd=ROOT, stdout=subprocess.DEVNULL))
+    wait_until(lambda: machine.is_ready)
+    machine.run("--start-command", SERVE)
+    machine.ends(0)
+    assert (by_hand.wait(), machine.is_ready) == (0, True)
 
 
 @pytest.mark.slow

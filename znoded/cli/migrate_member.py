@@ -131,12 +131,13 @@ class Member:
             self._started_by.unlink(missing_ok=True)
 
     def _start_supervised(self, command: str) -> Process:
+        write_file(self._started_by, os.fsencode(command))  # first: the command outlives a run that is killed
         process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path)
         try:
             self._await_start("--start-command", process)
         except MigrationError as error:
+            self._started_by.unlink()
             raise MigrationError(f"{error}\nThe supervisor {self._plan.supervisor_needs}") from error
-        write_file(self._started_by, os.fsencode(command))
         return process
 
     def _await_start(self, name: str, process: Process) -> None:
@@ -155,6 +156,11 @@ class Member:
             self._options.until(lambda: self._pid or not self.is_detached)  # it may be starting or stopping
         if self.is_detached:
             self._stop(self._visible_pid())
+
+    def stop_if_unneeded(self) -> None:
+        """A detached member, until the machines have agreed to restart ZooKeeper."""
+        if not (self._work_dir.has(Mark.AGREED) or self.has_ports):
+            self.stop_detached()
 
     def _visible_pid(self) -> int:
         if (pid := self._pid) is None:
@@ -195,22 +201,23 @@ class Member:
 
     @property
     def awaits_supervisor(self) -> bool:
-        return self._options.start_command is not None and self.is_unsupervised
+        """Also if it is not known what has started the member: only a restart proves that the supervisor runs it."""
+        is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
+        return self._options.start_command is not None and is_unproven
 
     def check_supervisor(self) -> None:
         """At the start of a run, so that --start-command is not passed over because a member runs already."""
         if (command := self._options.start_command) is None:
             return
-        if not self._work_dir.has(Mark.AGREED):  # no client needs it, so the supervisor is tried before any does
-            self.stop_detached()
-        if not self.answers() or self.is_unsupervised:
+        self.stop_if_unneeded()  # so that the supervisor is tried before any client depends on it
+        if not self.answers() or self.awaits_supervisor:
             return
         if self._started_by.exists() and (earlier := os.fsdecode(self._started_by.read_bytes())) != command:
             raise MigrationError(
                 f"the member runs already, by --start-command {shlex.quote(earlier)}. Repeat the command with that. To "
                 "change the supervisor, first stop the member at the present one, on one machine at a time"
             )
-        self._progress.show("--start-command is not run: the member runs already, and not as a part of this command")
+        self._progress.show("--start-command is not run: the member runs already, under a supervisor")
 
     def hand_to_supervisor(self, peers: Peers) -> None:
         """Restart it by --start-command, one machine at a time. If that fails, it is started again, detached."""
@@ -227,8 +234,10 @@ class Member:
                 command = self._start_supervised(self._options.start_command)
                 if self.is_detached:
                     raise MigrationError("another znoded migrate run has started the member again; end what runs that")
-                if not self._options.until(self.cluster):
+                if not self._options.until(lambda: self.cluster() or not self.answers()):
                     raise MigrationError(f"the supervisor's member has not rejoined {self._options.after_timeout}")
+                if not self.answers():
+                    raise MigrationError("the supervisor's member has ended; see the supervisor's log")
                 if command.status():
                     raise MigrationError(f"--start-command failed with status {command.status()}:{command.output()}")
             except (MigrationError, OSError, KeyboardInterrupt):
@@ -239,7 +248,7 @@ class Member:
             peers.claims_restart = False
 
     def _take_back(self) -> None:
-        if not self.answers():
+        if not (self.answers() or self._pid):  # with a large tree, the supervisor's member may still be starting
             self._progress.show("the supervisor does not run the member: starting it again without")
             try:
                 self._start_detached()

@@ -84,7 +84,7 @@ def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
             if (stored := work_dir.read_plan()) is None:
                 work_dir.write_plan(plan)
             run = Run(stored or plan, work_dir, options)
-            is_done = _drive(run, work_dir)
+            is_done = _drive(run)
             foreground = work_dir.lock("foreground") if run.is_needed_as_member else None
         try:
             if foreground is not None:
@@ -96,7 +96,7 @@ def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
     return 0
 
 
-def _drive(run: Run, work_dir: WorkDir) -> bool:
+def _drive(run: Run) -> bool:
     """False after an error, if this command has to stay."""
     try:
         run.drive()
@@ -106,8 +106,7 @@ def _drive(run: Run, work_dir: WorkDir) -> bool:
             click.echo(run.member.detached_text, err=True)
         raise click.Abort from None
     except _ERRORS as error:
-        if not work_dir.has(Mark.AGREED):  # nobody needs it, and the next run may find another configuration
-            run.member.stop_detached()
+        run.member.stop_if_unneeded()  # the next run may find another configuration
         if run.member.is_child and run.is_needed_as_member:
             click.echo(f"{_explained(error).message}\nClients need this member; go on in another terminal.", err=True)
             return False
