@@ -58,6 +58,13 @@ def test_confluents_tls_opens_a_plain_port_only_if_asked(stores, servers, port, 
     assert bool(config.cell.tls) == bool(servers)
 
 
+def test_a_list_of_one_is_a_standalone_server_whatever_its_number():
+    config = configured(
+        ZOOKEEPER_SERVER_ID="32181", ZOOKEEPER_SERVERS="zookeeper:2888:3888", ZOOKEEPER_CLIENT_PORT="2182"
+    )
+    assert (config.client.listen, dict(config.cell.members)) == (("tcp:2182",), {})
+
+
 def test_confluents_other_protections():
     config = configured(
         ZOOKEEPER_CLIENT_PORT="2181",
@@ -181,11 +188,12 @@ def test_snapshots_are_not_imported_while_confluents_log_is_detached(root):
     assert directories(root) == (DATA, LOG)
 
 
-def test_data_in_the_images_own_volumes_stays_there_with_a_warning(root, capsys):
-    mount(root, **OURS, **{DATA: NAMED})
+@pytest.mark.parametrize("named", [DATA, "datalog"])
+def test_data_in_the_images_own_volumes_stays_there_with_a_warning(root, capsys, named):
+    mount(root, **OURS | {named: NAMED})
     (root / "data/meta").touch()
     assert directories(root) == ("data", "datalog")
-    assert f"{root / DATA} is not used" in capsys.readouterr().err
+    assert f"not on a named volume as {root / named} is" in capsys.readouterr().err
 
 
 def test_a_log_stays_where_it_was_begun(root):

@@ -189,10 +189,10 @@ def _check_volumes(config: Config, variables: Variables) -> None:
             "container's volume there, or a new one to go on without them"
         )
     if not volumes.is_kept(config.data_dir):
-        if unused := volumes.unused_volumes(used):
+        if kept := volumes.kept_beside(config.log.dir):
             warn(
-                f"the data is in {config.data_dir}, which is not on a named volume, and {unused[0]} is not used: stop "
-                "the server and move the files there, or the next container starts without them"
+                f"the data is in {config.data_dir}, which is not on a named volume as {kept[0]} is, so it is lost "
+                "with this container's anonymous volumes: take a backup, and restore it into a named volume"
             )
     elif config.log.dir and not volumes.is_kept(config.log.dir):
         if os.path.exists(os.path.join(config.data_dir, LOCATION_FILE)):

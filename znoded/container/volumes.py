@@ -94,9 +94,9 @@ def is_bitnamis(path: str, own: str) -> bool:
     return path != own and path in _mounted(OTHER_DATA_DIRS[:1])
 
 
-def unused_volumes(used: Iterable[str]) -> list[str]:
-    """The data directories of other images that the next container would get, and this one does not use."""
-    return [path for path in _mounted(OTHER_DATA_DIRS) if is_kept(path) and path not in used]
+def kept_beside(log_dir: str | None) -> list[str]:
+    """The log directory and other images' data directories, as far as the next container gets them."""
+    return [path for path in (*_mounted(OTHER_DATA_DIRS), log_dir) if path and is_kept(path)]
 
 
 def is_for_the_log(log_dir: str, data_dir: str) -> bool:
