@@ -16,6 +16,13 @@ from znoded.status.four_letter_words import Words
 LookAtReadiness = Callable[[], Deferred[str]]
 
 
+def readiness_reply(missing: str) -> Reply:
+    """The answer to a readiness probe."""
+    if missing:
+        return Reply(f"not ready: {missing}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
+    return Reply(b"ready\n")
+
+
 class Status:
     """Of one member or proxy."""
 
@@ -29,9 +36,7 @@ class Status:
 
     async def readiness(self, call: Call) -> Reply:
         """200 while clients are answered, 503 while something is missing for that."""
-        if missing := await self._readiness():
-            return Reply(f"not ready: {missing}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
-        return Reply(b"ready\n")
+        return readiness_reply(await self._readiness())
 
     async def proxies(self, call: Call) -> Reply:
         """At a member the proxies of the whole cluster, at a proxy itself and those below it."""

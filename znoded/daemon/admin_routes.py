@@ -30,6 +30,7 @@ from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
 from znoded.member.leader_routes import Leader
 from znoded.member.membership_routes import Members
+from znoded.member.rollout import RolloutReadiness
 from znoded.migrate.in_place.routes import InPlace
 from znoded.migrate.routes import STEPS as MIGRATION_STEPS
 from znoded.migrate.routes import Migration, migration_error
@@ -45,7 +46,8 @@ _PATH_COMMANDS = [name for name, command in BY_NAME.items() if command.shows_pat
 
 ROUTES = (
     Route("GET", "/healthz", Status.health, PROBE, ALL),
-    Route("GET", "/readyz", Status.readiness, PROBE, ALL),
+    Route("GET", "/readyz", RolloutReadiness.readiness, PROBE, CLUSTER_MEMBER),
+    Route("GET", "/readyz", Status.readiness, PROBE, RunsOn.STANDALONE | PROXY),
     Route("GET", "/metrics", Metrics.scrape, STATUS, ALL),
     Route("GET", "/commands", Status.commands, STATUS, ALL),
     Route("GET", "/commands/*", Status.command, STATUS, ALL),

@@ -42,6 +42,7 @@ from znoded.member.membership_routes import Members
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.planner import ReconfigPlanner
 from znoded.member.replication import make_replica
+from znoded.member.rollout import RolloutReadiness, survey
 from znoded.member.start_marker import StartMarker
 from znoded.member.status import ReplicaStatus
 from znoded.member.tree_machine import TreeMachine
@@ -193,7 +194,11 @@ def member_features(
         *([*_while_starting(process, replica), *beside(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
-    handlers = front_end_handlers(member, operators.collector, workers.readiness(member))
+    readiness = workers.readiness(member)
+    rollout = RolloutReadiness(
+        config.member, readiness, lambda: replica.has_leader, partial(survey, config, reactor), reactor
+    )
+    handlers = [*front_end_handlers(member, operators.collector, readiness), rollout]
     in_place = _in_place(member, operators)
     return [
         *first,

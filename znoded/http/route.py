@@ -72,6 +72,11 @@ class Call:
         """Whether the caller is a superuser or has the operator token."""
         return self._gate.is_operator(self._request)
 
+    @property
+    def listener(self) -> tuple[int, bool]:
+        """The port that the request came to, 0 for a UNIX socket, and whether it came over TLS."""
+        return getattr(self._request.getHost(), "port", 0), bool(self._request.isSecure())
+
     def texts(self, name: str) -> list[bytes]:
         """All values of a query parameter."""
         return self._request.query.get(name.encode(), [])

@@ -1,0 +1,54 @@
+"""Asks another member's `/readyz`. It blocks."""
+
+from __future__ import annotations
+
+import http.client
+import socket
+import ssl
+from contextlib import closing
+from enum import Enum, auto
+from typing import NamedTuple
+
+REVISION_HEADER = "znoded-revision"
+TIMEOUT_S = 2.0
+
+
+class State(Enum):
+    READY = auto()
+    NOT_READY = auto()
+    #: The connection was refused, or the name does not exist.
+    DOWN = auto()
+    #: Such as after a timeout: it may be serving.
+    UNKNOWN = auto()
+
+
+class Readiness(NamedTuple):
+    """`revision` is that of the member's own probe. It says so only until it has had a leader."""
+
+    state: State
+    revision: str = ""
+
+
+def connection_to(host: str, port: int, is_tls: bool, timeout_s: float = TIMEOUT_S) -> http.client.HTTPConnection:
+    """The certificate is not verified, as by the kubelet: send no credential on it, except to loopback."""
+    if not is_tls:
+        return http.client.HTTPConnection(host, port, timeout=timeout_s)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=context)
+
+
+def readiness_at(peer: str, port: int, is_tls: bool) -> Readiness:
+    """Of the admin listener on `port` at the host of the peer address `peer`."""
+    try:
+        with closing(connection_to(peer.rpartition(":")[0].strip("[]"), port, is_tls)) as connection:
+            connection.request("GET", "/readyz")
+            response = connection.getresponse()
+    except ConnectionRefusedError:
+        return Readiness(State.DOWN)
+    except socket.gaierror as error:
+        return Readiness(State.DOWN if error.errno == socket.EAI_NONAME else State.UNKNOWN)
+    except (OSError, ValueError, http.client.HTTPException):
+        return Readiness(State.UNKNOWN)
+    state = {200: State.READY, 503: State.NOT_READY}.get(response.status, State.UNKNOWN)
+    return Readiness(state, response.getheader(REVISION_HEADER, ""))
