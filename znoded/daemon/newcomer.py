@@ -36,9 +36,14 @@ class MemberOrGuest:
         return member_features(process, self._zoo_cfg, partial(self._watch_member, process))
 
     def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:
+        had_leader = False
+
         def is_waiting() -> bool:
-            """With data of its own, such as a backup, it must not seem to serve that."""
-            return replica.waits_for_peers and not (replica.directory.meta.seed or replica.directory.has_old_files)
+            """Also with the files of a member that was removed. With a seed it must not seem to serve that."""
+            nonlocal had_leader
+            had_leader = had_leader or replica.has_leader
+            is_open = replica.waits_for_peers or replica.has_entered
+            return is_open and not had_leader and not replica.directory.meta.seed
 
         watch = Unlisted(process.config, process.reactor, is_waiting, partial(self._switch, process, True, _UNLISTED))
         return [Feature(watch.start, watch.stop)]

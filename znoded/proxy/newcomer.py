@@ -1,7 +1,7 @@
 """A server that only its own file lists serves as a proxy of the cluster, until the membership has it.
 
-It is a member or a proxy, never both: as a proxy it has no peer port and no Raft, and its data directory stays empty.
-So it joins afterwards by the same rules as any new member.
+It is a member or a proxy, never both: as a proxy it has no peer port and no Raft, and its data directory is untouched.
+So it joins afterwards by the same rules as any new or removed member.
 """
 
 from __future__ import annotations
