@@ -68,6 +68,22 @@ spec:
   selector:
     matchLabels: {app: znoded}
 ---
+# The stop hook reads the number of replicas, and nothing else.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: znoded
+rules:
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [znoded], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: znoded
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: znoded}
+subjects:
+  - {kind: ServiceAccount, name: default}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -84,7 +100,7 @@ spec:
       labels: {app: znoded}
     spec:
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 3660 # the stop hook waits for up to an hour
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001 # any uid works; on OpenShift remove this line and the next
@@ -123,16 +139,28 @@ spec:
             httpGet: {path: /healthz, port: admin}
             periodSeconds: 2
             failureThreshold: 450
+            terminationGracePeriodSeconds: 60
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
+          # With a revision, an update goes on past pods that cannot run.
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            httpGet: {path: "/readyz?revision=1", port: admin}
             periodSeconds: 2
+          # The pod runs on until the quorum can spare it.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - znoded pre-stop znoded --data-dir /var/lib/znoded/data --account /etc/znoded/account 2>&1 | tee -a /proc/1/fd/1
           # No CPU limit: a throttled leader misses heartbeats.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -142,6 +170,7 @@ spec:
             - {name: config, mountPath: /etc/znoded/config}
             - {name: secret, mountPath: /etc/znoded/secret}
             - {name: run, mountPath: /run/znoded}
+            - {name: account, mountPath: /etc/znoded/account}
       volumes:
         - name: config
           configMap: {name: znoded}
@@ -149,6 +178,15 @@ spec:
           secret: {secretName: znoded, defaultMode: 288} # 0440
         - name: run
           emptyDir: {}
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap:
+                  name: kube-root-ca.crt
+                  items: [{key: ca.crt, path: ca.crt}]
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
   volumeClaimTemplates:
     - metadata:
         name: data

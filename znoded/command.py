@@ -34,6 +34,7 @@ SUBCOMMANDS = {
     "ls": "znoded.cli.reading:ls",
     "members": "znoded.cli.members:members",
     "migrate": "znoded.cli.migrate:migrate",
+    "pre-stop": "znoded.cli.pre_stop:pre_stop",
     "proxy": "znoded.cli.serve:proxy",
     "recover": "znoded.cli.recover:recover",
     "restore": "znoded.cli.restore:restore",

@@ -16,6 +16,13 @@ existingSecret: ""
 
 members:
   replicas: 3
+  # How long a pod that is to stop waits until the quorum can spare it. The wait also adds and removes members after a
+  # change of `replicas`. It needs a Role and access to the API server; 0 switches it off.
+  stopWaitSeconds: 3600
+  # An upgrade replaces no pod; one that you delete comes back with the new settings.
+  manualUpdate: false
+  # Stop all members and proxies, and run an idle pod on each volume, for a restore or a recovery.
+  maintenance: false
   # required, preferred or none. A volume ties a member to the zone where it first ran.
   spreadOverZones: required
   spreadOverNodes: required
@@ -25,7 +32,8 @@ members:
     size: 10Gi
     # Empty: the default class.
     className: ""
-  # No CPU limit: a throttled leader misses heartbeats.
+  # No CPU limit: a throttled leader misses heartbeats. Without limits.memory, the request is the limit too.
+  # 1Gi has room for a tree of 544 MiB; writes that would grow it further are refused.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
   nodeSelector: {}

@@ -1,1 +1,1 @@
-"""Tests of the image, its entry point, the Helm chart and the systemd unit."""
+"""Tests of the image, its entry point and the systemd unit."""

@@ -1,11 +1,9 @@
-"""The commands of the compose file and of the chart form clusters, each process on a host of its own."""
+"""The commands of the compose file form clusters, each process on a host of its own."""
 
 from __future__ import annotations
 
-import json
 import os
 import signal
-import sys
 import urllib.request
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -13,10 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.container.chart import EVERYTHING, lay_out_pods, render
 from tests.container.entry_point import ENTRY_POINT, Container
 from tests.migrate.files import unpack
-from tests.net.twistd import TIMEOUT_S, client, running
+from tests.net.twistd import TIMEOUT_S, client
 from tests.pki import Pki
 from tests.server_process import ROOT
 from tests.support.waiting import wait_until
@@ -132,58 +129,3 @@ def test_the_health_checks_pass_where_clients_need_tls(router, open_path):
         get(f"http://{router.hosts[0].ip}:8080/readyz")
         assert container.run("healthcheck").returncode == 0
         assert container.run("zkServer.sh", "status").stdout == "Mode: standalone\n"
-
-
-def start_pod(stack, pod, host, suffix=""):
-    """`suffix` is added to the name of its configuration file."""
-    if (volume := pod.root / "var/lib/znoded").exists():
-        os.chown(volume, 0, 10001)
-        volume.chmod(0o2775)
-    command = [*host.enter, *AS_PID_1, *as_user(10001), sys.executable, "-m", *pod.command]
-    return enter(stack, running([*command[:-1], command[-1] + suffix], Path("/"), pod.root / "log"))
-
-
-@pytest.mark.parametrize("values", [{"proxies": {"replicas": 1}}, EVERYTHING], ids=["plain", "tls"])
-def test_the_charts_pods_serve_through_a_proxy_and_survive_a_stop(router, hosts_file, open_path, values):
-    pods = lay_out_pods(render(values), open_path)
-    name_hosts(hosts_file, router, [pod.host for pod in pods])
-    pki = open_path / "pki"
-    tls = {"use_ssl": True, "ca": f"{pki}/ca.crt", "certfile": f"{pki}/client.crt", "keyfile": f"{pki}/client.key"}
-    port, options = (2281, tls) if "tls" in values else (2181, {})
-    with ExitStack() as stack:
-        processes = [start_pod(stack, pod, host) for pod, host in zip(pods, router.hosts, strict=True)]
-        for pod in pods:
-            get(f"http://{pod.host}:8080/readyz")
-            assert b"znoded_" in get(f"http://{pod.host}:7000/metrics")
-        with client(port, pods[0].host, **options) as zk:
-            published = [line.partition(";")[2] for line in zk.get("/zookeeper/config")[0].decode().splitlines()[:3]]
-            assert published == [f"{pod.host}:{port}" for pod in pods[:3]]
-            zk.create("/kept", b"value")
-        stop(processes[0])
-        get(f"http://{pods[3].host}:8080/readyz")
-        with client(port, pods[3].host, **options) as zk:
-            assert zk.retry(zk.get, "/kept")[0] == b"value"
-        stop(processes[3])
-
-
-def test_the_chart_grows_in_the_order_of_a_rolling_update(router, hosts_file, open_path):
-    """The new pod has to be ready before an old one is replaced."""
-    before, after = (render({"tls": EVERYTHING["tls"], "members": {"replicas": count}}) for count in (3, 4))
-    files_before, files = (each["Secret", "zk-znoded-config"]["stringData"] for each in (before, after))
-    files.update({f"{name}.before": text for name, text in files_before.items()})
-    pods = lay_out_pods(after, open_path)
-    name_hosts(hosts_file, router, [pod.host for pod in pods])
-    with ExitStack() as stack:
-        old = [start_pod(stack, pods[ordinal], router.hosts[ordinal], ".before") for ordinal in range(3)]
-        for pod in pods[:3]:
-            get(f"http://{pod.host}:8080/readyz")
-        for ordinal in (3, 2, 1, 0):
-            if ordinal < 3:
-                stop(old[ordinal])
-            start_pod(stack, pods[ordinal], router.hosts[ordinal])
-            get(f"http://{pods[ordinal].host}:8080/readyz")
-
-        def phases():
-            return [member["phase"] for member in json.loads(get(f"http://{pods[0].host}:8080/members"))["members"]]
-
-        wait_until(lambda: phases() == ["voter"] * 4, phases, min_pause_s=0.3)

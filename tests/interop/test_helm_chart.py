@@ -1,4 +1,4 @@
-"""Helm lints and renders the chart, and znoded takes what it renders. `make containers` starts the pods' commands."""
+"""Helm lints and renders the chart, and znoded takes what it renders. `make kubernetes` runs it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import pytest
 import yaml
 
-from tests.container.chart import CHART, EVERYTHING, HELM_DIRECTORY, helm, lay_out_pods, render
+from tests.interop.helm_chart import CHART, EVERYTHING, HELM_DIRECTORY, helm, lay_out_pods, render
 from tests.server_process import ROOT
 from znoded import __version__
 from znoded.command import main
@@ -117,7 +117,35 @@ def test_own_secrets_replace_the_generated_ones():
     objects = render({"existingSecret": "mine", "tls": {"enabled": True, "memberSecret": "my-tls"}})
     volumes = objects["StatefulSet", "zk-znoded"]["spec"]["template"]["spec"]["volumes"]
     assert [each["secret"]["secretName"] for each in volumes if "secret" in each][1:] == ["mine", "my-tls"]
-    assert [name for kind, name in objects if kind in ("Secret", "Certificate")] == ["zk-znoded-config"]
+    assert [name for kind, name in objects if kind in ("Secret", "Certificate")] == [volumes[0]["secret"]["secretName"]]
+
+
+def test_the_certificates_name_the_hosts_that_are_checked(tmp_path):
+    objects = render(EVERYTHING)
+    config = load_toml(config_file(lay_out_pods(objects, tmp_path)[0]))
+    assert f"*.{DOMAIN}" in objects["Certificate", "zk-znoded"]["spec"]["dnsNames"]
+    assert config.proxy.hosts[0] in objects["Certificate", "zk-znoded-proxy"]["spec"]["dnsNames"]
+
+
+@pytest.mark.parametrize(
+    ("resources", "limits"),
+    [
+        ({}, {"memory": "1Gi"}),
+        ({"requests": {"memory": "4Gi"}, "limits": {"cpu": 2}}, {"memory": "4Gi", "cpu": 2}),
+        ({"limits": {"memory": "2Gi"}}, {"memory": "2Gi"}),
+        ({"requests": None}, None),
+    ],
+)
+def test_the_memory_request_is_the_default_limit(resources, limits):
+    pod = render({"members": {"resources": resources}})["StatefulSet", "zk-znoded"]["spec"]["template"]["spec"]
+    assert pod["containers"][0]["resources"].get("limits") == limits
+
+
+def test_without_the_stop_hook_no_role_is_needed():
+    objects = render({"members": {"stopWaitSeconds": 0}})
+    pod = objects["StatefulSet", "zk-znoded"]["spec"]["template"]["spec"]
+    assert (pod["terminationGracePeriodSeconds"], pod["containers"][0].get("lifecycle")) == (60, None)
+    assert not [kind for kind, _ in objects if kind.startswith("Role")]
 
 
 def test_the_chart_has_the_version_of_the_package():

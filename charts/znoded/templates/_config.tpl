@@ -54,7 +54,8 @@ proxy:
   secret_file: /etc/znoded/secrets/proxy.secret
   {{- if not $isMember }}
   upstream: [{{ range $hosts }}"{{ . }}:2888", {{ end }}]
-  {{- else if $tls.enabled }}
+  {{- /* While TLS is being switched on, some proxies dial without it and show no certificate. */}}
+  {{- else if and $tls.enabled (not (dig "cluster" "tls" "port_unification" false $.Values.members.config)) }}
   hosts: [{{ include "znoded.serviceHost" (list $ "proxy") | quote }}]
   {{- end }}
 cluster:
@@ -78,6 +79,12 @@ cluster:
     {{- end }}
 data_dir: /var/lib/znoded/data
 {{- end }}
+{{- end }}
+
+{{/* The members' files get a new Secret at each change, so that a pod that restarts keeps those that it ran with. */}}
+{{- define "znoded.configName" -}}
+{{ include "znoded.roleName" . }}-config
+{{- if eq (last .) "member" }}-{{ include "znoded.config" . | sha256sum | trunc 8 }}{{ end }}
 {{- end }}
 
 {{/* A role's file, without the key `member`. */}}

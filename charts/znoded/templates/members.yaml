@@ -1,16 +1,32 @@
 {{- $name := include "znoded.name" . }}
-{{- $role := list . "member" -}}
+{{- $role := list . "member" }}
+{{- $configName := include "znoded.configName" $role }}
+{{- /* `helm template` finds nothing here. */}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $pods := list }}
+{{- range until (dig "spec" "replicas" 0 $set | int) }}
+{{- $pods = append $pods (lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .)) }}
+{{- end }}
+{{- if not .Values.members.maintenance }}{{ include "znoded.checkUpgrade" (list . $set $pods) }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "znoded.metadata" (list . $name) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-peers
-  replicas: {{ int .Values.members.replicas }}
+  replicas: {{ if .Values.members.maintenance }}0{{ else }}{{ int .Values.members.replicas }}{{ end }}
   # Bootstrap needs all members; with OrderedReady the first pod would wait for the second forever.
   podManagementPolicy: Parallel
+  updateStrategy:
+    {{- if .Values.members.manualUpdate }}
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    rollingUpdate: {partition: 0}
+    {{- end }}
   selector:
     matchLabels: {{- include "znoded.selector" $role | nindent 6 }}
-  template: {{- include "znoded.pod" $role | nindent 4 }}
+  template: {{- include "znoded.memberPod" . | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -40,10 +56,28 @@ spec:
 # A Secret, because members.config may hold passwords. Each pod reads the file that has its name.
 apiVersion: v1
 kind: Secret
-metadata: {{- include "znoded.metadata" (list . (print $name "-config")) | nindent 2 }}
+metadata: {{- include "znoded.metadata" (list . $configName) | nindent 2 }}
+  annotations:
+    argocd.argoproj.io/sync-options: PruneLast=true
 stringData:
   {{- range until (int .Values.members.replicas) }}
   {{ $name }}-{{ . }}.toml: |
     member = {{ add1 . }}
     {{- include "znoded.config" $role | nindent 4 }}
   {{- end }}
+{{- /* The Secrets that running pods still mount. The next upgrade drops them. */}}
+{{- $mounted := list }}
+{{- range $pods }}
+{{- range dig "spec" "volumes" list . }}
+{{- if eq .name "config" }}{{ $mounted = append $mounted .secret.secretName }}{{ end }}
+{{- end }}
+{{- end }}
+{{- range without (uniq $mounted) $configName }}
+{{- with lookup "v1" "Secret" $.Release.Namespace . }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {{- include "znoded.metadata" (list $ .metadata.name) | nindent 2 }}
+data: {{ toJson .data }}
+{{- end }}
+{{- end }}

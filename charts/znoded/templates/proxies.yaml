@@ -5,7 +5,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "znoded.metadata" (list . $name) | nindent 2 }}
 spec:
-  replicas: {{ int .Values.proxies.replicas }}
+  replicas: {{ if .Values.members.maintenance }}0{{ else }}{{ int .Values.proxies.replicas }}{{ end }}
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: {{ eq .Values.proxies.spreadOverNodes "required" | ternary 1 0 }}}
   selector:
@@ -14,7 +14,7 @@ spec:
 ---
 apiVersion: v1
 kind: Secret
-metadata: {{- include "znoded.metadata" (list . (print $name "-config")) | nindent 2 }}
+metadata: {{- include "znoded.metadata" (list . (include "znoded.configName" $role)) | nindent 2 }}
 stringData:
   proxy.toml: |
     {{- include "znoded.config" $role | nindent 4 }}
