@@ -1,0 +1,32 @@
+"""python -m tests.kubernetes [ARGUMENTS OF PYTEST]
+
+Needs Linux with iproute2 and util-linux, root or user namespaces, and the programs that `make tools` installs.
+Everything runs in new namespaces, which have no route to any other network.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.kubernetes.control_plane import PROGRAMS
+from tests.partitions.network import isolated
+from tests.upgrade.conftest import python_of
+
+
+def main() -> int:
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    if not (PROGRAMS / "kube-apiserver").exists():
+        sys.exit(f"{PROGRAMS} has no kube-apiserver: install micromamba, and run `make tools`")
+    if subprocess.run(isolated(["true"]), check=False).returncode:
+        sys.exit("cannot make namespaces: run this as root, or allow user namespaces")
+    if "-k" not in sys.argv:
+        python_of("0.4")  # it is installed here, where packages can be downloaded
+    pytest = [sys.executable, "-m", "pytest", "--override-ini=python_files=check_*.py", str(Path(__file__).parent)]
+    return subprocess.run(isolated([*pytest, *sys.argv[1:]]), check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())
