@@ -9,6 +9,7 @@ PYTHON ?= $(shell /usr/bin/python3 -c '$(IS_USABLE)' 2>/dev/null && echo /usr/bi
 # Where `make interop` installs programs that Debian does not have.
 TOOLS := .cache/tools
 HELM := .cache/helm
+KUBERNETES := .cache/kubernetes
 NODE := tests/interop/clients/node
 KILLS ?= 200
 PAUSES ?= 50
@@ -45,7 +46,7 @@ AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py test
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint bench interop tools helm minio newest-python containers consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
 
 help: ## this list
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -77,7 +78,7 @@ interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## foreign cl
 	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing
 
 # What the tests download beside Python packages.
-tools: helm minio $(NODE)/node_modules newest-python
+tools: helm control-plane minio $(NODE)/node_modules newest-python
 
 minio:
 	if command -v micromamba >/dev/null && ! [ -e $(TOOLS)/bin/minio ]; then \
@@ -95,7 +96,15 @@ helm:
 	if command -v micromamba >/dev/null && ! [ -e $(HELM)/bin/helm ]; then \
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(HELM) --channel conda-forge kubernetes-helm; fi
 
-containers: $(VENV)/installed-test helm ## as root: the image, the chart's commands and the systemd unit; see docs/deployment.md
+control-plane:
+	if command -v micromamba >/dev/null && ! [ -e $(KUBERNETES)/bin/kube-apiserver ]; then \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(KUBERNETES) --channel conda-forge \
+			kubernetes-server=1.34 kubernetes-client=1.34 etcd; fi
+
+kubernetes: $(VENV)/installed-test helm control-plane ## the Helm chart under Kubernetes' own controllers; ARGS=--short runs one case
+	$(BIN)/python -m tests.kubernetes $(ARGS)
+
+containers: $(VENV)/installed-test ## as root: the image, the compose file's commands and the systemd unit; see docs/deployment.md
 	$(BIN)/python -m tests.container.base
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 

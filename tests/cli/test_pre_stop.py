@@ -58,6 +58,10 @@ def test_the_membership_follows_the_replicas():
     assert step(view(1, 1), 2).change == {"add": ["server.2=zk-1.p:2888"]}
 
 
+def test_nobody_waits_after_an_uninstall():
+    assert step(view(3, 3, m1=AWAY), None, {"zk-2": State.DOWN}) is None
+
+
 def test_members_outside_the_stateful_set_stay():
     elsewhere = {"peer": "other:2888"}
     assert step(view(3, 4, m4=elsewhere), 3) is None

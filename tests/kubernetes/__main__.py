@@ -1,4 +1,4 @@
-"""python -m tests.kubernetes [ARGUMENTS OF PYTEST]
+"""python -m tests.kubernetes [--short] [ARGUMENTS OF PYTEST]
 
 Needs Linux with iproute2 and util-linux, root or user namespaces, and the programs that `make tools` installs.
 Everything runs in new namespaces, which have no route to any other network.
@@ -22,10 +22,13 @@ def main() -> int:
         sys.exit(f"{PROGRAMS} has no kube-apiserver: install micromamba, and run `make tools`")
     if subprocess.run(isolated(["true"]), check=False).returncode:
         sys.exit("cannot make namespaces: run this as root, or allow user namespaces")
-    if "-k" not in sys.argv:
+    arguments = sys.argv[1:]
+    if arguments[:1] == ["--short"]:
+        arguments[0] = "-k=test_in_short"
+    else:
         python_of("0.4")  # it is installed here, where packages can be downloaded
     pytest = [sys.executable, "-m", "pytest", "--override-ini=python_files=check_*.py", str(Path(__file__).parent)]
-    return subprocess.run(isolated([*pytest, *sys.argv[1:]]), check=False).returncode
+    return subprocess.run(isolated([*pytest, *arguments]), check=False).returncode
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ def test_in_short(release):
     release.settle(3)
 
     release.hold(0)
+    release.shell("kubectl wait pod/znoded-1 pod/znoded-2 --for=condition=Ready --timeout=300s")
     assert "znoded-0 is not ready" in release.upgrade("members.config.limits.sessions=500", fails=True)
     release.shell("kubectl delete pod znoded-2 --wait=false")
     release.wait(lambda: WAITS in release.pod(2).log.read_text())

@@ -48,6 +48,6 @@ def release(router, plane, tmp_path, caplog):
     kubelet.thread.start()
     release.writer.thread.start()
     yield release
-    kubelet.close()
     release.writer.close()
+    kubelet.close()
     assert not [log for log in tmp_path.glob("pods/*/log") if "Traceback" in log.read_text()]

@@ -11,8 +11,6 @@ from http import HTTPStatus
 from pathlib import Path
 
 TIMEOUT_S = 3.0
-#: An uninstall deletes the account, its role and the StatefulSet at about the same time.
-_GONE = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 
 
 def replicas_of(stateful_set: str, account: Path) -> int | None:
@@ -26,6 +24,8 @@ def replicas_of(stateful_set: str, account: Path) -> int | None:
             path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{stateful_set}/scale"
             connection.request("GET", path, headers={"Authorization": f"Bearer {token}"})
             response = connection.getresponse()
-            return 0 if response.status in _GONE else int(json.load(response)["spec"].get("replicas", 0))
+            if response.status == HTTPStatus.NOT_FOUND:
+                return 0
+            return int(json.load(response)["spec"].get("replicas", 0))
     except (OSError, ValueError, KeyError, http.client.HTTPException):
         return None

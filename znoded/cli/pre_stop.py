@@ -46,6 +46,8 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
     own = members.pop(view["member"], None)
     if own is None:
         return None
+    if replicas is None and state_at(own["peer"]) is State.DOWN:
+        return None  # an uninstall has deleted the Role, and the Service with the members' names
     if own["phase"] == "leaving":
         return Step("this member is being removed")
     if replicas is not None and (resize := _resize(own, members, stateful_set, replicas, state_at)):

@@ -29,7 +29,7 @@ quorum. The stop hook guards the same for a rollback or `helm template`, but can
   {{- end }}
 
   {{- if ge $ordinal $replicas }}
-    {{- if and $isReady (not (include "znoded.runsStopHook" $pod)) }}{{ $leaving = append $leaving (add1 $ordinal) }}{{ end }}
+    {{- if and $isReady (not (include "znoded.removesItself" (list $ $pod))) }}{{ $leaving = append $leaving (add1 $ordinal) }}{{ end }}
   {{- else if not $isReady }}
     {{- $down = append $down (printf "%s-%d" $name $ordinal) }}
   {{- else if ne (dig "metadata" "annotations" "checksum/pod" "" $pod) $revision }}
@@ -60,9 +60,14 @@ quorum. The stop hook guards the same for a rollback or `helm template`, but can
 {{ toDate "2006-01-02T15:04:05Z07:00" .metadata.creationTimestamp | unixEpoch }}
 {{- end }}
 
-{{/* Not empty if the kubelet would run this pod's stop hook. */}}
-{{- define "znoded.runsStopHook" -}}
+{{/* Takes (list $ POD). Not empty if the kubelet would run this pod's stop hook, and the Role stays bound to its account. */}}
+{{- define "znoded.removesItself" -}}
+{{- $ := first . }}
+{{- $pod := last . }}
+{{- $account := $.Values.pods.serviceAccountName | default "default" }}
+{{- if and (include "znoded.stopWait" $ | int) (eq $account $pod.spec.serviceAccountName) }}
 {{- $hasHook := false }}
-{{- range .spec.containers }}{{ if and (eq .name "znoded") .lifecycle }}{{ $hasHook = true }}{{ end }}{{ end }}
-{{- range .status.containerStatuses }}{{ if and $hasHook (eq .name "znoded") .state.running }}yes{{ end }}{{ end }}
+{{- range $pod.spec.containers }}{{ if and (eq .name "znoded") .lifecycle }}{{ $hasHook = true }}{{ end }}{{ end }}
+{{- range $pod.status.containerStatuses }}{{ if and $hasHook (eq .name "znoded") (hasKey .state "running") }}yes{{ end }}{{ end }}
+{{- end }}
 {{- end }}
