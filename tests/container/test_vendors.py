@@ -9,7 +9,7 @@ import pytest
 from tests.container.test_start import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
 from tests.container.test_start import root as root
 from tests.pki import Pki
-from znoded.container import ContainerError, user
+from znoded.container import ContainerError, start, user
 from znoded.container.variables import Variables
 
 BITNAMI, DATA, LOG = "bitnami/zookeeper/data", "var/lib/zookeeper/data", "var/lib/zookeeper/log"
@@ -76,6 +76,20 @@ def test_confluents_other_protections():
     )
     assert (config.client.listen, config.admin.listen) == (("tcp:2181:interface=127.0.0.1",), None)
     assert (set(config.words.allow), config.tick_ms) == ({"ruok"}, 3000)
+
+
+@pytest.mark.parametrize(("flag", "listener"), [("", "tcp:8080"), ("-Dzookeeper.admin.enableServer=false", None)])
+def test_a_flag_closes_confluents_admin_port(flag, listener):
+    assert configured(ZOOKEEPER_CLIENT_PORT="2181", KAFKA_OPTS=flag).admin.listen == listener
+
+
+def test_kafkas_variables_neither_refuse_the_start_nor_stand_for_a_key_store(root, stores, capsys):
+    names = "CLIENT_ENABLE", "KEY_PASSWORD", "KEYSTORE_FILENAME", "KEYSTORE_CREDENTIALS", "TRUSTSTORE_FILENAME"
+    with pytest.raises(ContainerError, match=r"ssl\.keyStore\.location: is missing"):
+        configured(**{f"ZOOKEEPER_SSL_{name}": "true" for name in names}, ZOOKEEPER_SECURE_CLIENT_PORT="2182")
+    config = configured(ZOOKEEPER_SSL_KEYSTORE_LOCATION=stores[0], ZOOKEEPER_SSL_TRUSTSTORE_LOCATION=stores[1])
+    assert (config.client.listen, config.client.tls_listen) == ((), ("tcp:2182",))
+    assert "ZOOKEEPER_SSL_KEYSTORE_FILENAME has no effect" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["KAFKA_OPTS", "KAFKA_JMX_OPTS", "JVMFLAGS"])
@@ -213,3 +227,26 @@ def test_two_volumes_with_data_are_not_chosen_between(root):
         configured()
     os.environ["ZOO_DATA_DIR"] = str(root / BITNAMI)
     assert directories(root) == (BITNAMI, None)
+
+
+def test_the_former_images_data_wins_over_the_zookeeper_files_that_it_replaced(root):
+    mount(root, **OURS, **{BITNAMI: NAMED, "former": NAMED})
+    put_zookeeper_data(root, BITNAMI, "unmounted")
+    assert directories(root)[0] == BITNAMI
+    (root / "conf/zoo.cfg").unlink()
+    (root / "former/data").mkdir()
+    (root / "former/data/meta").touch()
+    assert start.prepare_server([])[0] == f"--data-dir={root}/former/data"
+
+
+def test_bitnamis_zoo_cfg_does_not_bring_back_old_data(root):
+    """Version 0.4 did not read that file, and ran in its own volume."""
+    mount(root, data=NAMED, **{BITNAMI: NAMED})
+    put_zookeeper_data(root, BITNAMI, "unmounted")
+    (root / "data/meta").touch()
+    (conf := root / "opt/bitnami/zookeeper/conf").mkdir(parents=True)
+    (conf / "zoo.cfg").write_text(f"dataDir={root}/{BITNAMI}\nclientPort=2181\n")
+    with pytest.raises(ContainerError, match=f"data in {root}/data, but the server would import ZooKeeper's files"):
+        configured()
+    (conf / "zoo.cfg").write_text(f"dataDir={root}/data\nclientPort=2181\n")
+    assert configured().data_dir == str(root / "data")

@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
 from znoded.config.values import place_of
+from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.servers import WILDCARDS
 from znoded.config.zoo_cfg.sources import JAAS_FILE, SCRIPTS
 from znoded.container import ContainerError, probes, user, volumes, warn
@@ -63,10 +64,10 @@ def _has_former_volume(variables: Variables) -> bool:
     """Whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's."""
     if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)) or variables.protections():
         return False
-    if any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir))):
-        return False
+    if volumes.has_data(volumes.FORMER_DATA_DIR):
+        return not any(map(volumes.has_data, variables.own_dirs))
     is_mounted = os.path.isdir(os.path.dirname(volumes.FORMER_DATA_DIR)) and volumes.is_kept(volumes.FORMER_DATA_DIR)
-    return is_mounted or volumes.has_data(volumes.FORMER_DATA_DIR)
+    return is_mounted and not any(map(volumes.has_data, (variables.data_dir, variables.data_log_dir)))
 
 
 def _zoo_cfg_text(variables: Variables) -> str:
@@ -174,12 +175,15 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
 
 
 def _check_volumes(config: Config, variables: Variables) -> None:
-    """Never start empty beside a volume with data, nor put the log where it would be lost without the data."""
+    """Never start empty beside data, import beside znoded's, or put the log where it is lost without the data."""
     used = [path for path in (config.data_dir, config.log.dir) if path]
-    if others := " and ".join(volumes.passed_over(used, variables.own_dirs)):
-        if not any(map(volumes.has_data, used)):
+    unused = volumes.passed_over(used, variables.own_dirs)
+    if others := " and ".join(unused):
+        is_empty = not any(map(volumes.has_data, used))
+        if is_empty or (any(map(is_znoded_directory, unused)) and not is_znoded_directory(config.data_dir)):
+            start = "start empty" if is_empty else "import ZooKeeper's files, which may be older,"
             raise ContainerError(
-                f"there is data in {others}, but the server would start empty in {config.data_dir}: mount that volume "
+                f"there is data in {others}, but the server would {start} in {config.data_dir}: mount that volume "
                 "there, or name it in ZOO_DATA_DIR and ZOO_DATA_LOG_DIR (in a zoo.cfg: dataDir and dataLogDir)"
             )
         warn(f"the data in {others} is not served: the server uses {' and '.join(used)}")

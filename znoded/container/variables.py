@@ -31,8 +31,11 @@ FOR_ZOO_CFG = (*KEYS, "ZOO_SERVERS", "ZOO_CFG_EXTRA")
 _MY_ID = ("ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID")
 _PORT = ("ZOO_PORT", "ZOO_PORT_NUMBER", "ZOOKEEPER_CLIENT_PORT")
 _SERVERS = ("ZOO_SERVERS", "ZOOKEEPER_SERVERS")
-#: Kafka's image reads it, and compose files often give it to ZooKeeper too.
-_NO_PROTECTION = "ZOOKEEPER_SASL_ENABLED"
+#: Compose files copy these from the Kafka service. Confluent's ZooKeeper image ignores them.
+_NO_PROTECTION = re.compile(
+    "ZOOKEEPER_(SASL_ENABLED|SET_ACL|SSL_CLIENT_ENABLE|SSL_KEY_(PASSWORD|CREDENTIALS)|"
+    "SSL_(KEY|TRUST)STORE_(FILENAME|CREDENTIALS))"
+)
 _NO_ADMIN = "admin.enableServer=false"
 
 
@@ -90,7 +93,8 @@ class Variables:
         values = {"dataDir": self.data_dir, "dataLogDir": self.data_log_dir if has_log_dir else ""}
         values |= dict(KEYS.values())
         if self.get("ZOOKEEPER_CLIENT_PORT") or self.get("ZOOKEEPER_SECURE_CLIENT_PORT"):
-            values["tickTime"] = "3000"  # Confluent's image leaves ZooKeeper's default
+            # Confluent's image writes neither key, so ZooKeeper's default or a JVM flag counts.
+            values |= {"tickTime": "3000", "admin.enableServer": ""}
         foreign = {line.key: line for line in self.foreign_lines()}
         values |= {key: value for name, (key, _) in KEYS.items() if (value := self.get(name))}
         port, servers, extra = self._port(), self._environment.server_lines(self._first(_SERVERS)), self._extra()
@@ -122,7 +126,7 @@ class Variables:
         self.foreign_lines()
         self.jaas()
         names = list(self._environment.unused())
-        if unsafe := [name for name in names if name != _NO_PROTECTION and self._environment.protects(name)]:
+        if unsafe := [name for name in filter(self._environment.protects, names) if not _NO_PROTECTION.fullmatch(name)]:
             raise ContainerError(
                 f"{', '.join(unsafe)}: not known, and the name suggests a protection. Put ZooKeeper's own setting "
                 "into ZOO_CFG_EXTRA or JVMFLAGS, and remove the variable"
