@@ -149,7 +149,8 @@ def test_an_undo_that_sees_its_freeze_end_fences_its_export_and_does_not_freeze_
 
 
 def test_the_command_without_undo_calls_off_the_freeze_of_an_undo_and_no_other():
-    assert freeze_of(step(1, [Stage.EXPORTED] * 3, "frozen", **STARTED).board) is Freeze.CALLED_OFF
+    board = step(1, [Stage.STANDBY] * 3, "frozen", **EXPORTED).board
+    assert board.stages == dict.fromkeys(MODES, Stage.EXPORTED) | {FREEZE_KEY: Freeze.CALLED_OFF}
     assert action(1, [Stage.EXPORTED] * 3, "frozen", freeze=Freeze.SERVED, **STARTED) is Action.GIVE_UP
     assert action(1, [Stage.MOVED] * 3, "frozen", **FENCED) is Action.GIVE_UP
 

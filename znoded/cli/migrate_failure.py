@@ -53,6 +53,6 @@ def _ways_out(freeze: Freeze, admin_options: str) -> str:
         return f"ZooKeeper has taken writes that a thaw would lose. {go_on}"
     return (
         f"{go_on}\nTo thaw the cluster and stay with znoded, end the undo and run the command without --undo on every "
-        "machine.\nIf a machine is lost or an export was made by hand, stop ZooKeeper everywhere, keep it stopped, and "
-        f"run: znoded export --live --abort {admin_options}"
+        "machine.\nIf a machine is lost or an export was made by hand, stop ZooKeeper everywhere, and before that "
+        f"command run: znoded export --live --abort {admin_options}"
     )

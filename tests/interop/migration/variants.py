@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import ssl
 
@@ -125,8 +126,9 @@ def test_reboots_with_the_original_files_before_and_after_the_cutover(parts, tmp
     with running_site(parts, tmp_path, Setup()) as site:
         for machine in site.machines:
             machine.run()
+        moved = re.compile(r"has rejoined its ensemble\n.* waiting for server")
         first = wait_until(
-            lambda: next((each for each in site.machines if "has rejoined" in each.runs[-1].output), None),
+            lambda: next((each for each in site.machines if moved.search(each.runs[-1].output)), None),
             site.outputs,
             timeout_s=RUN_TIMEOUT_S,
         )

@@ -23,6 +23,7 @@ from tests.simulation.migration.simulation import MigrationSimulation
 from tests.simulation.migration.site import InPlaceMachine, Site
 from tests.simulation.simulation import RECOVERY_S
 from tests.simulation.trouble import Trouble
+from tests.simulation.windows import has_narrow_window
 from tests.zab_raft.core.history import require
 from znoded.migrate.in_place.steps import Action, Listens
 from znoded.tree.migration.state import Phase
@@ -31,6 +32,7 @@ from znoded.tree.tree import Tree
 IN_PLACE_ODDS = 0.4
 #: Trouble and calm take turns of about this length.
 SPELL_S = 1.5
+THINK_PER_WRITE = 25
 ONLY_STEPS_ODDS, MASKED_ODDS, STAY_ODDS, OLD_RELEASE_ODDS = 0.3, 0.4, 0.4, 0.15
 
 
@@ -48,7 +50,7 @@ class InPlaceSimulation(MigrationSimulation):
         self.only_steps_fail = self.has_trouble and self.world.odds(ONLY_STEPS_ODDS)
         #: A member ends with its command.
         self.is_foreground = self.has_trouble and not self.only_steps_fail and self.world.odds(0.3)
-        self.is_undone = self._wants_to_stay = False
+        self.is_undone = self._goes_back = self._wants_to_stay = False
         #: How often each kind of fault may still strike, and its odds at a step.
         self._left = {
             "kill": 12 * (not self.only_steps_fail),
@@ -62,7 +64,10 @@ class InPlaceSimulation(MigrationSimulation):
         self._may_wipe = self.has_trouble and not self.only_steps_fail
 
     def _drawn_trouble(self) -> Trouble:
-        return replace(super()._drawn_trouble(), members=len(NUMBERS), learners=0)
+        """A member that logs one txn at a time on a slow disk would fall behind ZooKeeper's clients for good."""
+        drawn = super()._drawn_trouble()
+        think_s = max(drawn.think_s, THINK_PER_WRITE * drawn.write_s * has_narrow_window(self.seed))
+        return replace(drawn, members=len(NUMBERS), learners=0, think_s=think_s)
 
     def _machine(self, number: int) -> InPlaceMachine:
         return super()._machine(number, InPlaceMachine)
@@ -175,6 +180,7 @@ class InPlaceSimulation(MigrationSimulation):
         self._run_commands(is_undo=True)
         self._wait("the undo", lambda: has_left() or self._wants_to_stay)
         if not has_left():
+            self._goes_back = False
             for site in self.sites:
                 site.run_command(is_undo=False)
             self._wait("the end of the undo", lambda: all(site.ending for site in self.sites) and self._is_up())
@@ -187,11 +193,12 @@ class InPlaceSimulation(MigrationSimulation):
         self._check_undone()
 
     def _run_commands(self, is_undo: bool) -> None:
+        self._goes_back = is_undo
         for site in self.sites:
             self.world.at(self.chance.choice((0, 0.1, 1.0)), "the operator", partial(self._run_command, site, is_undo))
 
     def _run_command(self, site: Site, is_undo: bool) -> None:
-        if is_undo or not site.is_undo:
+        if is_undo == self._goes_back or not (is_undo or site.is_undo):
             site.run_command(is_undo)
 
     def _wait(self, what: str, is_done) -> None:

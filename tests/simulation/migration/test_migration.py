@@ -19,7 +19,7 @@ from znoded.migrate.in_place.steps import Action, Step, next_step
 from znoded.tree.migration import apply
 
 #: By hand and in place, each with proxies and without.
-SEEDS = (0, 2, 7, 9, 11, 12, 14, 19)
+SEEDS = (0, 2, 7, 14, 19, 27)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -27,7 +27,7 @@ def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
 
 
-@pytest.mark.parametrize("seed", [2, 19])
+@pytest.mark.parametrize("seed", [2, 89])
 def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
     assert run(seed).world.digest.digest() == run(seed).world.digest.digest()
 

@@ -96,7 +96,7 @@ class OldFiles:
         """ZooKeeper cannot start any more. One that runs is not disturbed."""
         for path in self._fences:
             if not path.exists():
-                _make_directory(path.parent)
+                _make_directory(path.parent, _owner_of(self._myid.parent))
                 write_file(path, _FENCE_CONTENT, _owner_of(path.parent), _READABLE)
 
     def disable(self) -> None:
@@ -165,11 +165,11 @@ class OldFiles:
         self._rename(unfinished, folder / path.name)
 
 
-def _make_directory(path: Path) -> None:
+def _make_directory(path: Path, owner: tuple[int, int]) -> None:
     if not path.is_dir():
-        _make_directory(path.parent)
+        _make_directory(path.parent, owner)
         path.mkdir()
-        give_to(path, _owner_of(path.parent))
+        give_to(path, owner)
         Files().sync_directory(str(path.parent))
 
 

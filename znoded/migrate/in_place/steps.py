@@ -475,6 +475,8 @@ def _call_off(machine: Machine, cluster: Cluster) -> Step:
     board = cluster.board
     if freeze_of(board) is Freeze.THAWING:
         return Step(Action.THAW, "thawing the cluster")
+    if freeze_of(board) is Freeze.FOREIGN:  # any machine may have an export
+        board = replace(board, stages=dict.fromkeys(machine.modes, Stage.EXPORTED))
     if freeze_of(board) is not Freeze.CALLED_OFF:
         return _set_freeze(Freeze.CALLED_OFF, board, "calling off the freeze")
     exported = [each for each in machine.modes if _stage(board, each) is Stage.EXPORTED]
