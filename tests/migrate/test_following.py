@@ -66,6 +66,13 @@ def test_a_write_is_answered_by_its_own_txn_only(cell):
     assert client.replies() == [(-1, 3), (2, 0), (3, 0)]
 
 
+def test_a_sync_that_cannot_reach_zookeeper_through_a_full_log_is_refused(cell):
+    client = cell.client()
+    cell.replica.writable = False
+    client.send(request(1, Op.SYNC, string(b"/")), get_data(2, b"/a"))
+    assert client.replies() == [(1, ErrorCode.SYSTEM_ERROR), (2, 0)]
+
+
 @pytest.mark.parametrize(
     ("op", "record", "error"),
     [

@@ -487,7 +487,7 @@ class Pipeline:
         send = self._senders.get(op)
         if not connection.is_logged_in and op not in LOGINS:
             self._refuse_login(connection, xid, logins.what_is_required(self._state.config.auth))
-        elif send is not None and not (op == SYNC and connection.is_read_only):
+        elif send is not None and not (op == SYNC and (connection.is_read_only or op in connection.writes)):
             self._other_reads += op in GATED and not connection.pending
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
                 answer_bytes = self._answer_bytes(connection, op, record)
