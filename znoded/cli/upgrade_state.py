@@ -31,4 +31,5 @@ def upgrade_state(view: ClusterView) -> UpgradeState:
     if holders:
         finalize = "to finalize, restart without the hold, one server at a time"
         return UpgradeState(level, "held", f"held at feature level {level} by {holders}, so {way_back}; {finalize}")
-    return UpgradeState(level, "in progress", f"not held: {way_back} only until all members are upgraded and connected")
+    until = "only until all members are upgraded and connected"
+    return UpgradeState(level, "in progress", f"no member that answers has a hold, so {way_back} {until}")
