@@ -30,6 +30,8 @@ client_auth: {{ .Values.tls.clientAuth }}
 {{- $ := first . }}
 {{- $isMember := eq (last .) "member" }}
 {{- $tls := $.Values.tls }}
+{{- /* While TLS is being switched on, proxies come with and without a certificate, so no name can be required. */}}
+{{- $acceptsPlain := dig "cluster" "tls" "port_unification" false $.Values.members.config }}
 {{- $hosts := list }}
 {{- range until (int $.Values.members.replicas) }}
 {{- $hosts = append $hosts (printf "%s-%d.%s" (include "znoded.name" $) . (include "znoded.peerDomain" $)) }}
@@ -54,8 +56,7 @@ proxy:
   secret_file: /etc/znoded/secrets/proxy.secret
   {{- if not $isMember }}
   upstream: [{{ range $hosts }}"{{ . }}:2888", {{ end }}]
-  {{- /* While TLS is being switched on, some proxies dial without it and show no certificate. */}}
-  {{- else if and $tls.enabled (not (dig "cluster" "tls" "port_unification" false $.Values.members.config)) }}
+  {{- else if and $tls.enabled (not $acceptsPlain) }}
   hosts: [{{ include "znoded.serviceHost" (list $ "proxy") | quote }}]
   {{- end }}
 cluster:
@@ -64,6 +65,9 @@ cluster:
     {{- include "znoded.tlsFiles" $ | nindent 4 }}
     ca: /etc/znoded/tls/ca.crt
     verify_hosts: true
+    {{- if and $isMember $acceptsPlain }}
+    verify_incoming_hosts: false
+    {{- end }}
   {{- end }}
 {{- if $isMember }}
   listen: "tcp:2888"
