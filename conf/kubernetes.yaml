@@ -15,7 +15,8 @@ data:
     [client]
     listen = ["tcp:2181"]
 
-    # For the kubelet's probes and for Prometheus. It has no password: keep other pods out with a NetworkPolicy.
+    # For the kubelet's probes and for Prometheus. It has no password: keep other pods out with a NetworkPolicy,
+    # but let the members reach each other's.
     [admin]
     listen = "tcp:8080"
 
@@ -68,13 +69,14 @@ spec:
   selector:
     matchLabels: {app: znoded}
 ---
-# The stop hook reads the number of replicas, and nothing else.
+# The stop hook reads the number of replicas, and whether its own namespace is being deleted.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: znoded
 rules:
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [znoded], verbs: [get]}
+  - {apiGroups: [""], resources: [namespaces], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

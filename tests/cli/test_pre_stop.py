@@ -59,7 +59,8 @@ def test_the_membership_follows_the_replicas():
 
 
 def test_nobody_waits_after_an_uninstall():
-    assert step(view(3, 3, m1=AWAY), None, {"zk-2": State.DOWN}) is None
+    assert step(view(3, 3, m1=AWAY), None, {"zk-0": State.DOWN, "zk-1": State.DOWN}) is None
+    assert step(view(3, 3, m1=AWAY), None, {"zk-0": State.DOWN})
 
 
 def test_members_outside_the_stateful_set_stay():
@@ -91,8 +92,10 @@ def test_the_wait_ends(monkeypatch, capsys):
     assert (member.changes, capsys.readouterr().out.count("the stop waits")) == ([{"remove": [4]}], 3)
     with pytest.raises(click.ClickException, match="until these are ready: 1"):
         wait(Member(needed), timeout_s=0)
+    with pytest.raises(click.ClickException, match="stopping at once.*: a login is required"):
+        wait(Member({"error": "a login is required"}))
     monkeypatch.setattr(pre_stop, "NO_LEADER_S", 0)
-    for member, replicas in (Member(needed), 0), (Member({"error": "down"}), 3), (Member(needed | {"leader": 0}), 3):
+    for member, replicas in (Member(needed), 0), (Member(needed | {"leader": 0}), 3):
         wait(member, replicas)
     assert not capsys.readouterr().out
 

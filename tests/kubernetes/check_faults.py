@@ -1,5 +1,7 @@
 """Upgrades that meet a fault, or bring one."""
 
+import pytest
+
 WAITS = "the stop waits: the quorum needs this member"
 
 
@@ -97,3 +99,12 @@ def test_rendered_manifests_wait_for_a_member_and_resize(release):
     release.settle(3)
     release.shell(apply("members.replicas=1"))
     release.settle(1)
+
+
+@pytest.mark.parametrize("command", ["helm uninstall znoded", "kubectl delete namespace $HELM_NAMESPACE --wait=false"])
+def test_no_pod_waits_for_a_member_that_never_returns(release, command):
+    release.install()
+    release.settle(3)
+    release.hold(0)
+    release.shell(command)
+    release.wait(lambda: not release.kubelet.pods)

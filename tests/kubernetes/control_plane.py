@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 PROGRAMS = ROOT / ".cache" / "kubernetes" / "bin"
 #: The first address of the range for Services, for which the API server makes its certificate.
 ADDRESS, PORT = "10.96.0.1", 443
-CONTROLLERS = "statefulset,deployment,replicaset,garbagecollector,serviceaccount,pvc-protection"
+CONTROLLERS = "statefulset,deployment,replicaset,garbagecollector,serviceaccount,pvc-protection,namespace"
 
 
 class ApiError(OSError):

@@ -90,6 +90,15 @@ class Kubelet:
                 host = f"{pod.name}.{name}" if pod.manifest["spec"].get("subdomain") == name else name
                 short = f"{host}.{self._namespace}.svc"
                 lines.append(f"{pod.host.ip} {short}.cluster.local {short} {host}\n")
-        if HOSTS.read_text() != "".join(lines):
-            HOSTS.with_suffix(".new").write_text("".join(lines))
-            HOSTS.with_suffix(".new").replace(HOSTS)
+        _replace(HOSTS, "".join(lines))
+        for pod in self.pods.values():
+            # A pod knows its own full name, whatever the Services are.
+            subdomain = pod.manifest["spec"].get("subdomain")
+            own = f"{pod.host.ip} {pod.name}.{subdomain}.{self._namespace}.svc.cluster.local\n" if subdomain else ""
+            _replace(pod.etc / HOSTS.name, "".join([*lines, own]))
+
+
+def _replace(path: Path, text: str) -> None:
+    if path.read_text() != text:
+        path.with_suffix(".new").write_text(text)
+        path.with_suffix(".new").replace(path)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import threading
@@ -76,6 +77,8 @@ class Pod:
         own_directory.mkdir(parents=True)
         self.log = own_directory / "log"
         self.log.touch()
+        #: Its own /etc, for the hosts file.
+        self.etc = Path(shutil.copytree("/etc", own_directory / "etc", symlinks=True))
         #: Runs its arguments in the container.
         self.exec = directory / f"exec-{self.name}"
         self._volumes = Volumes(plane, manifest, own_directory, directory / "claims")
@@ -138,7 +141,7 @@ class Pod:
         for each in self.container.get("env", []):
             variables[each["name"]] = each["value"] if "value" in each else field_of(self.manifest, each["valueFrom"])
         command = [re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], word) for word in self.container["command"]]
-        script = [f"mount -n -t tmpfs scratch {path}" for path in SCRATCH]
+        script = [f"mount -n --bind {self.etc} /etc", *(f"mount -n -t tmpfs scratch {path}" for path in SCRATCH)]
         for mount in self.container["volumeMounts"]:
             if (path := mount["mountPath"]) != "/tmp":
                 access = "-r" if mount.get("readOnly") else "-w"

@@ -46,8 +46,9 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
     own = members.pop(view["member"], None)
     if own is None:
         return None
-    if replicas is None and state_at(own["peer"]) is State.DOWN:
-        return None  # an uninstall has deleted the Role, and the Service with the members' names
+    # An uninstall deletes the Role, and the Service with the others' names. A pod's own name stays in its /etc/hosts.
+    if replicas is None and all(state_at(each["peer"]) is State.DOWN for each in members.values()):
+        return None
     if own["phase"] == "leaving":
         return Step("this member is being removed")
     if replicas is not None and (resize := _resize(own, members, stateful_set, replicas, state_at)):
@@ -106,7 +107,7 @@ class LocalMember:
 def wait_until_spare(
     member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
 ) -> None:
-    """Raises ClickException after the timeout."""
+    """Raises ClickException after the timeout, or if the member does not answer."""
     began_s = led_s = time.monotonic()
     said = ""
     while (wanted := replicas()) != 0 and "members" in (view := member.members()):
@@ -126,6 +127,8 @@ def wait_until_spare(
             said = why
             click.echo(f"the stop waits: {why}")
         time.sleep(POLL_S)
+    if wanted != 0:
+        raise click.ClickException(f"stopping at once, since GET /members failed: {view.get('error')}")
 
 
 @click.command()
@@ -138,7 +141,7 @@ def wait_until_spare(
 def pre_stop(stateful_set: str, data_dir: str, account: str, admin_port: int, https: bool, timeout: int) -> None:
     """In a pod of a StatefulSet: wait until its member can stop without the loss of the quorum.
 
-    First it adds or removes members, to match the StatefulSet's replicas. The account must be able to read its scale.
+    First it adds or removes members, to match the StatefulSet's replicas. The account reads its scale and namespace.
     """
 
     def state_at(peer: str) -> State:

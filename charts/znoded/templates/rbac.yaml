@@ -1,11 +1,12 @@
 {{- if include "znoded.stopWait" . | int }}
 {{- $name := include "znoded.name" . -}}
-# The stop hook reads the number of replicas, and nothing else.
+# The stop hook reads the number of replicas, and whether its own namespace is being deleted.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{- include "znoded.metadata" (list . $name) | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ quote $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [namespaces], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
