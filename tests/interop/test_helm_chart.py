@@ -148,5 +148,14 @@ def test_without_the_stop_hook_no_role_is_needed():
     assert not [kind for kind, _ in objects if kind.startswith("Role")]
 
 
+def test_an_admin_login_has_to_admit_the_stop_hook():
+    def members(require, **values):
+        return {"members": {"config": {"admin": {"require": require}}, **values}}
+
+    assert "add token to members.config.admin.require" in helm("template", values=members(["sasl"])).stderr
+    for values in members(["sasl", "token"]), members([]), members(["sasl"], stopWaitSeconds=0):
+        assert render(values)
+
+
 def test_the_chart_has_the_version_of_the_package():
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == __version__

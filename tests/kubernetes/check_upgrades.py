@@ -1,5 +1,7 @@
 """What earlier versions installed is upgraded in place."""
 
+import re
+
 import pytest
 
 from tests.interop.helm_chart import CHART
@@ -44,3 +46,20 @@ def test_the_plain_manifest(release):
     release.wait(lambda: "the stop waits" in release.pod(2).log.read_text())
     release.kubelet.held.clear()
     release.settle(3)
+
+
+def test_a_held_upgrade_is_taken_back(release):
+    """The chart first, with the old image, whose stop hook cannot run. Then the image."""
+    release.kubelet.images["0.4.0"] = python_of("0.4").parent
+    release.install("image.tag=0.4.0", unpack(release, COMMITS["0.4"]) / "charts/znoded")
+    release.settle(3)
+    (hold,) = re.findall(r"`(--set-json 'pods\.env=.*?')`", (ROOT / "docs/kubernetes.md").read_text())
+    release.shell(f"helm upgrade znoded {CHART} --reuse-values {hold}")
+    release.settle(3)
+    assert "znoded members remove 3 " in release.upgrade("members.replicas=2", fails=True)
+    release.upgrade(f"image.tag={__version__}")
+    release.settle(3)
+    assert "(held)" in release.shell("kubectl exec znoded-0 -- znoded status")
+    release.shell("helm rollback znoded 1")
+    release.settle(3)
+    assert release.pod(0).container["image"] == "znoded:0.4.0"

@@ -109,6 +109,11 @@ spec:
         httpGet: {path: "/readyz{{ if $isMember }}?revision=ZNODED_OWN_REVISION{{ end }}", port: admin, scheme: {{ $scheme }}}
         periodSeconds: 2
       {{- if $stopWait }}
+      {{- with dig "admin" "require" "" $values.config }}
+      {{- if not (toString . | contains "token") }}
+      {{- fail "the stop hook logs in with the operator token: add token to members.config.admin.require, or set members.stopWaitSeconds=0" }}
+      {{- end }}
+      {{- end }}
       # The pod runs on until the quorum can spare it. The hook's output goes to the pod's log.
       lifecycle:
         preStop:
