@@ -9,14 +9,17 @@ import socketserver
 import threading
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 from unittest.mock import MagicMock, patch
 
+import click
 import pytest
 
 from tests.server_process import ServerProcess, free_port
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
 from znoded.cli.admin_client import AdminError, admin_client
+from znoded.cli.migrate_failure import frozen_text
 from znoded.cli.migrate_member import Member
 from znoded.command import main
 from znoded.migrate.in_place.edits import with_private_port, without_client_ports
@@ -84,6 +87,7 @@ def test_a_dry_run_shows_the_edits_and_changes_nothing(run, tmp_path):
         ([*COMMANDS, "--yes", "--start-command", "echo 'x"], "--start-command is not a shell command"),
         ([*COMMANDS, "--yes", "--user", "no such user"], "there is no user"),
         ([*COMMANDS, "--yes", "--config", __file__], "exists; remove it"),
+        ([*COMMANDS, "--yes", "--data-dir", str(Path(__file__).parent)], "may hold a member's data. Name a new one"),
         ([*COMMANDS, "--yes", "--zoo-cfg", "missing.cfg"], "missing.cfg cannot be read"),
         ([*COMMANDS, "--yes", "--first-port", "65530"], "leaves no room"),
     ],
@@ -144,6 +148,29 @@ def test_an_undo_that_fails_and_cannot_thaw_the_cluster_says_that_it_is_frozen(r
         status, output = run(*COMMANDS, "--yes", "--undo", "--command-timeout", "10ms")
     assert status == 1
     assert all(text in output for text in (problem, "FROZEN", "export --live --abort --admin")), output
+
+
+def test_a_freeze_by_hand_is_not_said_to_end_by_the_command_that_has_just_refused_it():
+    text = frozen_text(Cluster("frozen", 9, False, Board()), "--admin here")
+    assert ("without --undo" in text, "export --live --abort --admin here" in text) == (False, True)
+
+
+def test_a_refused_freeze_is_announced_once_and_says_how_to_pass_the_check(run, tmp_path):
+    assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
+    WorkDir(tmp_path / "znoded").record(Mark.AGREED)
+    steps = [*[Step(Action.FREEZE, "freezing")] * 3, Step(Action.GIVE_UP, "enough")]
+    with (
+        patch("znoded.cli.migrate_run.next_step", side_effect=steps),
+        patch("znoded.cli.migrate_run.take_step", side_effect=click.ClickException("[stray-writes]")),
+        patch("znoded.cli.migrate_run.RETRY_S", 0),
+        patch("znoded.cli.migrate_commands.REMINDER_S", 0),
+        patch("znoded.cli.migrate_member.admin_client", return_value=MagicMock()),
+        patch.object(Member, "answers", return_value=True),
+        patch.object(Member, "cluster", return_value=Cluster("following", 9, True, Board(1, is_undoing=True))),
+    ):
+        output = run(*COMMANDS, "--yes", "--undo")[1]
+    assert (output.count("freezing"), "add --waive NAME" in output) == (1, True), output
+    assert "the undo has to be finished" in output
 
 
 @pytest.mark.usefixtures("run")

@@ -159,6 +159,7 @@ def test_a_member_that_was_started_by_hand_is_handed_over_too(machines_of):
     machine.run("--start-command", SERVE)
     machine.ends(0)
     assert (by_hand.wait(), machine.is_ready) == (0, True)
+    assert "--undo" not in machine.output  # the migration is finished
 
 
 @pytest.mark.slow

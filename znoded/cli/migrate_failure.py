@@ -38,12 +38,22 @@ def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_
             yield "ZooKeeper is DOWN on this machine."
         if not cluster.is_linked:
             yield "The cluster has no link to ZooKeeper's leader, and serves no client until it has one."
+        if cluster.board.is_undoing:
+            yield "ZooKeeper orders the writes, and the undo has to be finished."
+            yield "Remove the cause, and run the command with --undo on every machine where it has ended."
+        else:
+            yield "To go on, remove the cause and repeat the command. To go back, add --undo on every machine."
     elif cluster.phase == "own" and is_undo:
         yield "The undo has stopped, and the cluster takes writes. To go on, remove the cause and repeat the undo."
         yield "To stay with znoded, end the undo and run the command without --undo on every machine."
 
 
 def frozen_text(cluster: Cluster, admin_options: str) -> str:
+    if not cluster.board.is_undoing:
+        return (
+            "The cluster is FROZEN by znoded export --live, and writes wait. To thaw it, stop every ZooKeeper that "
+            f"was started from the export, and run: znoded export --live --abort {admin_options}"
+        )
     return f"The cluster is FROZEN, and writes wait. {_ways_out(freeze_of(cluster.board), admin_options)}"
 
 
@@ -53,6 +63,8 @@ def _ways_out(freeze: Freeze, admin_options: str) -> str:
         return f"ZooKeeper has taken writes that a thaw would lose. {go_on}"
     return (
         f"{go_on}\nTo thaw the cluster and stay with znoded, end the undo and run the command without --undo on every "
-        "machine.\nIf a machine is lost or an export was made by hand, stop ZooKeeper everywhere, and before that "
-        f"command run: znoded export --live --abort {admin_options}"
+        "machine.\nIf a machine is lost or an export was made by hand, thaw it in this order:\n"
+        "  1. End the undo and stop ZooKeeper on every machine, and keep it stopped.\n"
+        f"  2. Run once: znoded export --live --abort {admin_options}\n"
+        "  3. Run the command without --undo on every machine that is left."
     )

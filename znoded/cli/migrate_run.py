@@ -65,6 +65,9 @@ class Run:
         self._cluster_seen_s = time.monotonic()
         #: The present step, and since when it has been urgent.
         self._urgent_text, self._urgent_since_s = "", 0.0
+        #: The last step, and whether it has to be tried again.
+        self._last_step: Step | None = None
+        self._will_retry = False
 
     # ---- the whole
 
@@ -229,8 +232,9 @@ class Run:
             self.member.hand_to_supervisor(self._peers)
         if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
             self._has_verified = self._is_confirmed = True
-        if step.action is not Action.CUT_OVER:
+        if not (self._will_retry and step == self._last_step):  # so that the refusal is repeated, with its advice
             self._progress.show(step.text, self._blockers if machine.member_runs else list)
+        self._last_step, self._will_retry = step, False
         work_dir, files = self._work_dir, self._files
         effects: dict[Action, Callable[[], object]] = {
             Action.WAIT: partial(time.sleep, POLL_S),
@@ -252,7 +256,7 @@ class Run:
             Action.FREEZE: partial(self._change_phase, "freeze"),
             Action.EXPORT: partial(self._export, cluster),
             Action.THAW: partial(self._change_phase, "thaw"),
-            Action.DONE: self._report_done,
+            Action.DONE: partial(self._report_done, cluster),
             Action.LEAVE: self._leave,
         }
         effects[step.action]()
@@ -309,6 +313,7 @@ class Run:
 
     def _retry_later(self, why: str, *advice: str) -> bool:
         self._progress.show(f"not yet: {why}", lambda: list(advice))
+        self._will_retry = True
         time.sleep(RETRY_S)
         return False
 
@@ -341,7 +346,7 @@ class Run:
         try:
             answer = take_step(self.member.admin, step, self._options.waive)
         except click.ClickException as error:
-            self._retry_later(error.message, "to pass a check, repeat the command with --waive NAME on every machine")
+            self._retry_later(error.message, "to pass a check, end the command and add --waive NAME, on every machine")
         else:
             for line in answer.get("report", ()):
                 click.echo(f"  {line}")
@@ -356,8 +361,9 @@ class Run:
         except (OSError, MigrationError) as error:
             raise MigrationError(f"the export failed: {error}") from error
 
-    def _report_done(self) -> None:
-        click.echo("\n".join(done_lines(self._plan, self.member, self._commands.unused)))
+    def _report_done(self, cluster: Cluster | None) -> None:
+        assert cluster is not None
+        click.echo("\n".join(done_lines(self._plan, self.member, self._commands.unused, cluster.phase == "none")))
 
     def _leave(self) -> None:
         if self._peers.offers and self.member.answers():

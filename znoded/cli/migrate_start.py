@@ -13,6 +13,7 @@ from typing import BinaryIO
 import click
 
 from znoded.cli.migrate_commands import POLL_S, Options, Progress
+from znoded.cli.migrate_failure import failure_text
 from znoded.cli.migrate_run import Run
 from znoded.cli.migrate_text import plan_lines, undo_lines
 from znoded.cli.signals import interrupted_by_sigterm
@@ -131,9 +132,7 @@ def _lock(work_dir: WorkDir, options: Options) -> BinaryIO:
 
 
 def _explained(error: Exception) -> click.ClickException:
-    if isinstance(error, OSError) and error.filename:
-        return click.ClickException(f"{error.filename}: {error.strerror}")
-    return error if isinstance(error, click.ClickException) else click.ClickException(str(error))
+    return error if isinstance(error, click.ClickException) else click.ClickException(failure_text([error]))
 
 
 # ---- checks

@@ -82,7 +82,7 @@ def _difference(path: str, before: str, after: str) -> Iterator[str]:
 # ---- the closing lines
 
 
-def done_lines(plan: Plan, member: Member, unused: list[str]) -> Iterator[str]:
+def done_lines(plan: Plan, member: Member, unused: list[str], is_finished: bool) -> Iterator[str]:
     """`unused` are the options whose commands were not run."""
     serve = f"znoded serve --config {shlex.quote(plan.config_path)}"
     if unused:
@@ -96,7 +96,8 @@ def done_lines(plan: Plan, member: Member, unused: list[str]) -> Iterator[str]:
         yield f"For a reboot, enable the member's unit (systemctl enable znoded), which runs: {serve}"
         yield "Disable ZooKeeper's unit (systemctl disable zookeeper)."
     yield f"The member's data is in {' and '.join(plan.member_directories)}; never move or delete a directory above it."
-    yield f"--undo leads back until you run: znoded migrate finish {member.admin_options}"
+    if not is_finished:
+        yield f"--undo leads back until you run: znoded migrate finish {member.admin_options}"
 
 
 def undone_lines(plan: Plan, work_dir: Path, renamed: Path) -> Iterator[str]:

@@ -281,7 +281,11 @@ def _check_paths(plan: Plan) -> None:
             raise MigrationError(f"{path} is not writable; run this as its owner or as root")
     for path in plan.member_directories:
         if os.path.lexists(path) and (not os.path.isdir(path) or contents_of(path)):
-            raise MigrationError(f"{path} is not an empty directory; the member needs a new one")
+            raise MigrationError(
+                f"{path} is not an empty directory, and may hold a member's data. Name a new one with "
+                f"{'--data-dir' if path == plan.data_dir else '--log-dir'}; or empty it, if an undo has ended on every "
+                "machine since it was used"
+            )
     if os.path.lexists(plan.config_path):
         raise MigrationError(f"{plan.config_path} exists; remove it, or name another file with --config")
     for path in (*plan.member_directories, os.path.dirname(plan.config_path)):
