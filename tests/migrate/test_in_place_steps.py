@@ -143,9 +143,17 @@ def test_servers_that_have_started_run_on_if_they_can_have_a_quorum_without_the_
 
 def test_an_undo_that_sees_its_freeze_end_fences_its_export_and_does_not_freeze_again():
     def thawed(seen):
-        return action(1, [Stage.EXPORTED] * 3, "own", is_undo=True, has_seen_freeze=True, **seen)
+        return action(1, [Stage.MOVED] * 3, "own", is_undo=True, has_seen_freeze=True, **seen)
 
     assert [thawed(STARTED), thawed(FENCED)] == [Action.STOP_ZOOKEEPER, Action.GIVE_UP]
+
+
+@pytest.mark.parametrize("seen", [{"failures": 1}, {"has_seen_freeze": True}])
+def test_an_undo_that_has_thawed_leaves_nothing_that_would_thaw_a_later_freeze_by_hand(seen):
+    board = step(1, [Stage.STANDBY] * 3, "own", True, freeze=Freeze.THAWING, **FENCED, **seen).board
+    machine = Machine(1, MODES, member_runs=True, has_agreed=True, **FENCED)
+    assert next_step(replace(machine, **seen), Cluster("own", 9, False, board), True).action is Action.GIVE_UP
+    assert next_step(machine, Cluster("frozen", 10, False, board), False).action is Action.GIVE_UP
 
 
 def test_the_command_without_undo_calls_off_the_freeze_of_an_undo_and_no_other():

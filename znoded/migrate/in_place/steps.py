@@ -186,6 +186,8 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
         return Step(Action.GIVE_UP, "the cluster has diverged from ZooKeeper; znoded migrate status says what to do")
     if cluster.phase == "switching":
         return _wait("the cluster to change its phase")
+    if _has_thawed(cluster):  # at once, or the next freeze, which may be made by hand, would be taken for this one
+        return _reset(machine, replace(cluster.board, is_undoing=False), "the cluster takes writes again")
     if machine.failures:
         return _recover(machine, cluster, is_undo)
     return _backward(machine, cluster) if is_undo else _forward(machine, cluster)
@@ -199,6 +201,13 @@ def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
 def is_under_way(cluster: Cluster | None) -> bool:
     """Whether the cluster is frozen, and is not about to thaw."""
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
+
+
+def _has_thawed(cluster: Cluster) -> bool:
+    """Whether the board still tells of a freeze that has ended."""
+    board = cluster.board
+    was_frozen = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
+    return cluster.phase == "own" and was_frozen
 
 
 def _forward(machine: Machine, cluster: Cluster) -> Step:
@@ -361,6 +370,8 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
     board = cluster.board
     if cluster.phase == "none":
         return Step(Action.GIVE_UP, "the migration is finished; only znoded export leads back, without the sessions")
+    if cluster.phase == "own" and machine.has_seen_freeze:
+        return _retire(machine) or Step(Action.GIVE_UP, "the undo has failed on another machine, or was called off")
     if not board.is_undoing:
         return _set(board, "undoing the migration", is_undoing=True)
     if cluster.phase != "following":
@@ -387,11 +398,8 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
 
 def _prepare_freeze(machine: Machine, board: Board) -> Step:
     """Writes wait from the freeze on, so all that can be done before it comes first, on every machine."""
-    if machine.has_seen_freeze:
-        return _retire(machine) or Step(Action.GIVE_UP, "the undo has failed on another machine, or was called off")
-    has_thawed = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
-    if has_thawed or board.turn is not None:
-        return _reset(machine, board, "the cluster takes writes, so any earlier export is outdated")
+    if board.turn is not None:
+        return _reset(machine, board, "the cluster was cut over during a turn")
     if step := _stand_by(machine, board, keeps_data=False):
         return step
     if machine.server != min(machine.modes):  # a second request could arrive after a thaw
