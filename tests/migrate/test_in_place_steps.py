@@ -181,6 +181,7 @@ def test_an_undo_waits_only_for_machines_whose_command_runs():
     stages = [Stage.LEAVING, Stage.LEAVING, Stage.RETURNED]
     assert action(1, stages, is_undo=True, may_leave=True) is Action.WAIT
     assert action(1, stages, is_undo=True, may_leave=True, modes=MODES | {3: ""}) is Action.LEAVE
+    assert action(1, stages, is_undo=True, may_leave=True, unattended=[3]) is Action.LEAVE
 
 
 @pytest.mark.parametrize("mode", ["", "not serving"])

@@ -174,6 +174,8 @@ class Run:
             answers = {server: self._peers.ask(server) for server in self._peers.others if is_needed}
             modes |= {server: answer.mode for server, answer in answers.items() if answer}
             unattended = [server for server, answer in answers.items() if not answer]
+            if self._options.is_undo and cluster.phase == "following":  # one that was never moved may have left
+                modes |= {server: self._public_mode(server) for server in unattended}
         machine = Machine(
             self._plan.server,
             modes,
@@ -200,10 +202,14 @@ class Run:
         return machine, cluster
 
     def _is_all_public(self) -> bool:
+        return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
+
+    def _public_mode(self, server: int) -> str:
+        """What ZooKeeper answers at its client address. Empty unless every server has an address of its own."""
         offers = self._peers.offers
-        places = {server: offer.plain or offer.secure for server, offer in offers.items()}
-        addresses = {address_of(place, host_of(server, offers)) for server, place in places.items() if place}
-        return len(addresses) == len(offers) and all(self._probe.at(each) in SERVING_MODES for each in addresses)
+        places = {each: offer.plain or offer.secure for each, offer in offers.items()}
+        addresses = {each: address_of(place, host_of(each, offers)) for each, place in places.items() if place}
+        return self._probe.at(addresses[server]) if len(set(addresses.values())) == len(offers) else ""
 
     def _blockers(self) -> list[str]:
         try:

@@ -186,9 +186,10 @@ class Site:
 
     def _seen(self, member_runs: bool, has_lost_cluster: bool) -> steps.Machine:
         sites, zookeeper, mode_of = self._simulation.sites, self.zookeeper, self._ensemble.mode_of
+        public = [each for each in sites if self.is_undo and each.zookeeper.listens is Listens.PUBLIC]
         return steps.Machine(
             self.server,
-            {each.server: mode_of(each.server) * each.command_runs for each in sites},
+            {each.server: mode_of(each.server) * (each.command_runs or each in public) for each in sites},
             zookeeper.listens,
             member_runs,
             self.machine.has_ports,

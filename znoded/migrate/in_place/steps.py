@@ -361,6 +361,7 @@ def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
         return _reach(Stage.LEAVING, machine, board, "ZooKeeper has all client ports")
     # One whose command does not run may have left while it reached no leader. If not, it can leave without a cluster.
     running = [each for each in _before(Stage.LEAVING, machine, board) if machine.modes[each]]
+    running = [each for each in running if each not in machine.unattended]
     if staying := [each for each in running if _stage(board, each) >= Stage.AGREED]:
         return _wait(f"the command with --undo at {_named(staying)}")
     return leave
