@@ -20,9 +20,11 @@ from znoded.tree.migration import apply
 
 #: By hand and in place, each with proxies and without.
 SEEDS = (0, 2, 7, 14, 19, 27)
+#: These once found a stale sync, and an undo that never ended.
+FAILED_ONCE = (266, 364)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
 def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
 
