@@ -97,7 +97,7 @@ def done_lines(plan: Plan, member: Member, unused: list[str], is_finished: bool)
         yield "Disable ZooKeeper's unit (systemctl disable zookeeper)."
     yield f"The member's data is in {' and '.join(plan.member_directories)}; never move or delete a directory above it."
     if not is_finished:
-        yield f"--undo leads back until you run: znoded migrate finish {member.admin_options}"
+        yield f"You can go back with --undo until you run: znoded migrate finish {member.admin_options}"
 
 
 def undone_lines(plan: Plan, work_dir: Path, renamed: Path) -> Iterator[str]:

@@ -15,7 +15,8 @@ IMPORT_RECORD = "imported"
 FENCE = "snapshot.7fffffffffffffff"
 #: It adds this to the names of what it sets aside.
 ASIDE = ".before-znoded"
-_DATA_FILE = re.compile(r"(snapshot|log)\.[0-9a-f]+(\.gz|\.snappy)?")
+#: A file in `version-2`, with its kind and its zxid.
+DATA_FILE = re.compile(r"(snapshot|log)\.([0-9a-f]+)(?:\.gz|\.snappy)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ def why_fenced(*directories: str | None) -> str:
 
 def _has_data(path: str) -> bool:
     try:
-        return any(_DATA_FILE.fullmatch(name) for name in os.listdir(path))
+        return any(DATA_FILE.fullmatch(name) for name in os.listdir(path))
     except PermissionError:
         return os.path.isdir(path)  # it belongs to ZooKeeper's user, and may hold anything
     except (OSError, ValueError):

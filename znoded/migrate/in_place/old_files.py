@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import struct
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from znoded.config.zookeeper_data import ASIDE, FENCE
+from znoded.config.zookeeper_data import ASIDE, DATA_FILE, FENCE
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.jute.primitives import encode_buffer
 from znoded.migrate.data_dir import FOLDER
@@ -31,7 +30,6 @@ _FENCE_CONTENT = struct.pack(">4siqiii", b"ZKSN", 2, -1, 0, 0, -1) + encode_buff
 _FENCE_CONTENT += bytes(8 + 60) + encode_buffer(b"/")  # the znode's ACL and Stat, and the end of the tree
 #: ZooKeeper may run as another user, and skips a snapshot that it cannot read.
 _READABLE = 0o644
-_DATA_FILE = re.compile(r"(snapshot|log)\.([0-9a-f]+)(?:\.gz|\.snappy)?")
 
 
 class OldFiles:
@@ -137,7 +135,7 @@ class OldFiles:
 
     @property
     def _names(self) -> list[tuple[str, int]]:
-        return [(found[1], int(found[2], 16)) for path in self.data_files if (found := _DATA_FILE.fullmatch(path.name))]
+        return [(found[1], int(found[2], 16)) for path in self.data_files if (found := DATA_FILE.fullmatch(path.name))]
 
     def set_data_aside(self) -> None:
         """The folders themselves stay: they may be links or mount points."""

@@ -32,9 +32,7 @@ class Upgrade:
         if 0 < hold < level:
             _log.warn("the hold at feature level {hold} is too late: the data has level {had:d}", hold=hold, had=level)
         elif 0 < hold < peers.levels.supported:
-            _log.info(
-                "the feature level is held at {hold}: newer features are off until the hold is removed", hold=hold
-            )
+            _log.info("the feature level is held at {hold}; remove the hold to finalize the upgrade", hold=hold)
 
     def before_term(self, node: Node) -> None:
         """This member is about to make the first command of its term, which carries the required level."""
