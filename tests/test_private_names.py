@@ -13,8 +13,24 @@ from zope.interface.interface import InterfaceClass
 PACKAGE = Path(__file__).parent.parent / "znoded"
 #: The module that defines them -> the names.
 PRIVATE_NAMES = {
-    "kazoo.client": {"_call", "_connection", "_session_timeout"},
-    "kazoo.protocol.connection": {"_CONNECTION_DROP", "_SESSION_EXPIRED", "_socket"},
+    "kazoo.client": {
+        "_call",
+        "_connection",
+        "_live",
+        "_queue",
+        "_reset_session",
+        "_session_timeout",
+        "_state",
+        "_stopped",
+    },
+    "kazoo.protocol.connection": {
+        "_CONNECTION_DROP",
+        "_SESSION_EXPIRED",
+        "_connection_routine",
+        "_read_sock",
+        "_socket",
+        "_write_sock",
+    },
     "twisted.internet.abstract": {"_tempDataBuffer"},
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_doReadOrWrite"},
@@ -92,7 +108,7 @@ def test_the_list_is_complete_and_each_library_is_known_to_one_package():
         (name, "net" if module.startswith("twisted") else "testing" if name in HARNESS_NAMES else "recipes")
         for module, names in PRIVATE_NAMES.items()
         for name in names
-    }
+    } | {("_CONNECTION_DROP", "recipes")}
     packages = [path for path in PACKAGE.iterdir() if path.is_dir() or path.suffix == ".py"]
     assert {(name, package.name) for package in packages for name in uses(package)} == listed
 

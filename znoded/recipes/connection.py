@@ -11,10 +11,17 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
+from znoded.forks import ForkError, Origin
+from znoded.recipes.inherited import is_inherited, note_use
+
 CONNECT_TIMEOUT_S = 15.0
 CLOSE_TIMEOUT_S = 5.0
 _POLL_S = 0.005
 _RETRY = {"max_tries": -1, "delay": 0.05, "max_delay": 1.0}
+_SETTINGS = (
+    "auth_data", "ca", "certfile", "check_hostname", "keyfile", "keyfile_password", "logger", "randomize_hosts",
+    "read_only", "use_ssl", "verify_certs",
+)  # fmt: skip
 
 
 def check_client(client: Any) -> None:
@@ -22,6 +29,7 @@ def check_client(client: Any) -> None:
     if isinstance(client, list | tuple | bytes):
         raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
     if not isinstance(client, str):
+        note_use(client)
         return
     try:
         if "://" in client:
@@ -32,14 +40,46 @@ def check_client(client: Any) -> None:
         raise ValueError(f"{client!r}: expected HOST:PORT[,HOST:PORT...][/CHROOT] ({error})") from None
 
 
-class Connection:
-    """`client` is the given KazooClient, or for a string a new one that is connecting. Only a new one is closed."""
+def hosts_of(client: Any) -> str:
+    """The string from which such a KazooClient is made."""
+    hosts = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in client.hosts)
+    return f"{hosts}{client.chroot}"
 
-    def __init__(self, client: Any) -> None:
-        self._hosts = client if isinstance(client, str) else None
+
+def _like(client: Any) -> Any:
+    """A new KazooClient for the same servers, with the same logins."""
+    handler = type(client.handler)()
+    return KazooClient(
+        hosts_of(client),
+        timeout=client._session_timeout / 1000,
+        handler=handler,
+        sasl_options=client._connection.sasl_options,
+        connection_retry=_RETRY | {"sleep_func": handler.sleep_func},
+        **{name: getattr(client, name) for name in _SETTINGS},
+    )
+
+
+class Connection:
+    """`client` is the given KazooClient, or for a string a new one that is connecting. Only a new one is closed.
+
+    A KazooClient that was started before a fork raises ForkError; with `replace_inherited` a new one takes its place.
+    """
+
+    def __init__(self, client: Any, replace_inherited: bool = False) -> None:
+        self.origin = Origin()
         self.client: Any = client
-        if self._hosts is not None:
-            self.client = KazooClient(self._hosts, connection_retry=_RETRY)
+        if isinstance(client, str):
+            self.client = KazooClient(client, connection_retry=_RETRY)
+        elif is_inherited(client):
+            if not replace_inherited:
+                raise ForkError(
+                    "this KazooClient was started before a fork, and its session belongs to the parent process: "
+                    'start a new one after the fork, or pass "HOST:PORT"'
+                )
+            self.client = _like(client)
+        self.is_own = self.client is not client
+        note_use(self.client)
+        if self.is_own:
             self.client.start_async()
         self._closing = self.client.handler.lock_object()
         self._is_closed = self.client.handler.event_object()
@@ -47,15 +87,15 @@ class Connection:
     def wait(self, check: Callable[[], None] = lambda: None) -> None:
         """Wait for a new client's first connection, until `check` raises. Raises ConnectionError."""
         deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
-        while self._hosts is not None and not self.client.connected:
+        while self.is_own and not self.client.connected:
             check()
             time.sleep(_POLL_S)
             if time.monotonic() >= deadline_s:
-                raise ConnectionError(f"cannot connect to {self._hosts} within {CONNECT_TIMEOUT_S:g} s")
+                raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
     def close(self) -> None:
         """End a new client's session. Without a connection this does not wait: the session then expires."""
-        if self._hosts is None:
+        if not self.is_own or self.origin.is_inherited:
             return
         timeout_s = CLOSE_TIMEOUT_S if self.client.connected else 0.0
         if self._closing.acquire(blocking=False):
