@@ -13,7 +13,7 @@ from znoded.fencing import FencingGuard, StaleToken
 from znoded.recipes import FencedLock
 
 ACCOUNT = "accounts/1"
-guard = FencingGuard(sqlite3.paramstyle)
+guard = FencingGuard()
 
 
 def main() -> int:

@@ -1,4 +1,4 @@
-"""The databases that the guard is tested with: SQLite, and PostgreSQL where it is installed."""
+"""The databases that the guard is tested with: SQLite, and servers of our own for PostgreSQL and MariaDB."""
 
 from __future__ import annotations
 
@@ -9,51 +9,72 @@ import sqlite3
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from tests.interop.conftest import Parts
 from tests.server_process import free_port
+from tests.support.waiting import wait_until
 
+HOST = "127.0.0.1"
 POSTGRES_USER = "postgres"  # PostgreSQL refuses to run as root
 POSTGRES_PROGRAMS = "/usr/lib/postgresql/*/bin/initdb"
 
 
 @dataclass(frozen=True)
 class Database:
-    """`connect` opens a connection that begins transactions by itself, `connect_plain` one that does not."""
+    """`connect` opens a connection that begins transactions by itself, `connect_plain` one that does not.
 
+    After the statement `no_waiting`, a connection fails where it would wait for a lock.
+    """
+
+    kind: str
     paramstyle: str
     connect: Callable[[], Any]
     connect_plain: Callable[[], Any]
+    no_waiting: str
+    name: str
+    user: str | None = None
+    port: int | None = None
+
+
+def execute(connection: Any, statement: str) -> list[Any]:
+    """The rows, if the statement has any."""
+    with closing(connection.cursor()) as cursor:
+        cursor.execute(statement)
+        return list(cursor.fetchall()) if cursor.description else []
 
 
 @contextmanager
 def sqlite(directory: Path) -> Iterator[Database]:
     file = directory / "database"
-    yield Database(
-        sqlite3.paramstyle,
-        lambda: sqlite3.connect(file, timeout=30.0),
-        lambda: sqlite3.connect(file, timeout=30.0, isolation_level=None),
-    )
+
+    def connect(**options: Any) -> sqlite3.Connection:
+        connection = sqlite3.connect(file, timeout=30.0, **options)
+        connection.execute("PRAGMA synchronous = OFF")
+        return connection
+
+    no_waiting = "PRAGMA busy_timeout = 0"
+    yield Database("sqlite", sqlite3.paramstyle, connect, lambda: connect(isolation_level=None), no_waiting, str(file))
 
 
 @contextmanager
 def postgresql(parts: Parts) -> Iterator[Database]:
-    """A PostgreSQL server of our own. A missing part is told to `parts`."""
+    """A missing part is told to `parts`."""
     parts.module("psycopg", "'psycopg[binary]'")
     bin_dir = parts.file(POSTGRES_PROGRAMS, "Debian's postgresql-15").parent
-    if os.geteuid() != 0:
-        parts.missing("only root can become the user postgres, who runs PostgreSQL")
     import psycopg
 
     directory = Path(tempfile.mkdtemp(prefix="fencing-postgres-"))
-    shutil.chown(directory, POSTGRES_USER, POSTGRES_USER)
+    owner: dict[str, Any] = {}
+    if os.geteuid() == 0:
+        shutil.chown(directory, POSTGRES_USER, POSTGRES_USER)
+        owner = {"user": POSTGRES_USER, "group": pwd.getpwnam(POSTGRES_USER).pw_gid, "extra_groups": []}
     data, port = directory / "data", free_port()
     control = [str(bin_dir / "pg_ctl"), "-D", str(data), "-w", "-l", str(directory / "log")]
-    options = f"-F -h 127.0.0.1 -p {port} -k {directory} -c shared_buffers=16MB"
+    options = f"-F -h {HOST} -p {port} -k {directory} -c shared_buffers=16MB"
 
     def run(*command: str) -> None:
         subprocess.run(
@@ -62,24 +83,72 @@ def postgresql(parts: Parts) -> Iterator[Database]:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             cwd=directory,
-            user=POSTGRES_USER,
-            group=pwd.getpwnam(POSTGRES_USER).pw_gid,
-            extra_groups=[],
             env={"PATH": os.defpath, "LC_ALL": "C.UTF-8"},
             timeout=60,
+            **owner,
         )
 
     try:
-        run(str(bin_dir / "initdb"), "-D", str(data), "-A", "trust", "-N", "-E", "UTF8", "--locale=C")
+        run(str(bin_dir / "initdb"), "-D", str(data), "-U", "postgres", "-A", "trust", "-N", "-E", "UTF8", "--locale=C")
         run(*control, "-o", options, "start")
-        address = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
+        address = f"host={HOST} port={port} user=postgres dbname=postgres"
         try:
             yield Database(
+                "postgresql",
                 psycopg.paramstyle,
                 lambda: psycopg.connect(address),
                 lambda: psycopg.connect(address, autocommit=True),
+                "SET lock_timeout = '1ms'",
+                "postgres",
+                "postgres",
+                port,
             )
         finally:
             run(*control, "-m", "immediate", "stop")
     finally:
         shutil.rmtree(directory, ignore_errors=True)
+
+
+@contextmanager
+def mariadb(parts: Parts) -> Iterator[Database]:
+    """With defaults that would break a careless guard: an engine without transactions, and a lenient collation.
+
+    It needs no system tables, since it has no accounts.
+    """
+    parts.module("pymysql", "PyMySQL")
+    program = parts.program("mariadbd", "Debian's mariadb-server-core", also_in=["/usr/sbin"])
+    import pymysql
+
+    port = free_port()
+
+    def connect(**options: Any) -> Any:
+        return pymysql.connect(host=HOST, port=port, user="root", database="bank", ssl_disabled=True, **options)
+
+    with tempfile.TemporaryDirectory(prefix="fencing-mariadb-") as directory:
+        Path(directory, "bank").mkdir()
+        log = Path(directory, "log")
+        options = f"""
+            --no-defaults --user={pwd.getpwuid(os.geteuid()).pw_name} --datadir={directory} --tmpdir={directory}
+            --socket={directory}/socket --bind-address={HOST} --port={port} --skip-grant-tables --skip-name-resolve
+            --default-storage-engine=MyISAM --character-set-server=utf8mb4 --collation-server=utf8mb4_general_ci
+            --innodb-buffer-pool-size=16M --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0 --debug-no-sync
+        """
+        with log.open("w") as output:
+            server = subprocess.Popen([program, *options.split()], stdout=output, stderr=output)
+        try:
+            wait_until(lambda: server.poll() is not None or "ready for connections" in log.read_text(), "MariaDB")
+            assert server.poll() is None, log.read_text()
+            no_waiting = "SET innodb_lock_wait_timeout = 0"
+            yield Database(
+                "mariadb",
+                pymysql.paramstyle,
+                connect,
+                lambda: connect(autocommit=True),
+                no_waiting,
+                "bank",
+                "root",
+                port,
+            )
+        finally:
+            server.kill()
+            server.wait()

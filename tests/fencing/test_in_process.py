@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import threading
+from contextlib import ExitStack
 
 import pytest
 
-from znoded.fencing import InProcessGuard, StaleToken
+from znoded.fencing import ForkError, InProcessGuard, StaleToken
 
 
 def test_a_lower_token_is_rejected_and_the_same_is_not() -> None:
@@ -71,5 +73,38 @@ def test_a_block_in_a_block_of_the_same_object_does_not_wait_for_itself() -> Non
         ):
             pass
         assert guard.highest("a") == 1
+    with guard.holding("a", 2):
+        pass
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_copy_refuses_and_does_not_wait_for_the_parents_threads() -> None:
+    guard = InProcessGuard()
+    has_lock, has_forked = threading.Event(), threading.Event()
+
+    def hold_the_lock() -> None:
+        with guard._changed:
+            has_lock.set()
+            has_forked.wait()
+
+    with ExitStack() as block:
+        block.enter_context(guard.holding("a", 1))
+        thread = threading.Thread(target=hold_the_lock)
+        thread.start()
+        has_lock.wait()
+        if (child := os.fork()) == 0:
+            try:
+                block.close()
+                with pytest.raises(ForkError, match="fences nothing. Use FencingGuard"), guard.holding("a", 2):
+                    pass
+                with pytest.raises(ForkError):
+                    guard.highest("a")
+                with InProcessGuard().holding("a", 2):
+                    os._exit(0)
+            finally:
+                os._exit(1)
+        has_forked.set()
+        thread.join()
+    assert os.waitpid(child, 0)[1] == 0
     with guard.holding("a", 2):
         pass

@@ -1,42 +1,35 @@
-"""The guard in SQLite and PostgreSQL: in the transaction of the write, or not at all."""
+"""The guard in SQLite, PostgreSQL and MariaDB: in the transaction of the write, or not at all."""
 
 from __future__ import annotations
 
 import os
+import pickle
 import random
 import signal
 import threading
+import uuid
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fencing.databases import Database, postgresql, sqlite
-from tests.interop.conftest import Parts
+from tests.fencing.databases import Database, execute, sqlite
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
 
 
-@pytest.fixture(scope="module", params=["sqlite", pytest.param("postgresql", marks=pytest.mark.interop)])
-def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
-    with ExitStack() as stack:
-        if request.param == "sqlite":
-            yield stack.enter_context(sqlite(tmp_path_factory.mktemp("fencing")))
-        else:
-            yield stack.enter_context(postgresql(Parts()))
+@pytest.fixture(
+    params=["sqlite", *(pytest.param(kind, marks=pytest.mark.interop) for kind in ("postgresql", "mariadb"))]
+)
+def kind(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
-@pytest.fixture
-def database(server: Database) -> Database:
-    with closing(server.connect()) as connection:
-        for table in ("fencing_tokens", "account"):
-            connection.cursor().execute(f"DROP TABLE IF EXISTS {table}")
-        connection.cursor().execute("CREATE TABLE account (balance BIGINT)")
-        connection.cursor().execute("INSERT INTO account VALUES (0)")
-        FencingGuard(server.paramstyle).create_table(connection)
-        connection.commit()
-    return server
+def only(*kinds: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize(
+        "kind", [pytest.param(kind, marks=[] if kind == "sqlite" else [pytest.mark.interop]) for kind in kinds]
+    )
 
 
 @pytest.fixture
@@ -146,7 +139,15 @@ def test_the_table_may_have_another_name(database: Database, connection: Any) ->
     guard.create_table(connection)
     guard.check(connection, "account", 3)
     assert guard.highest(connection, "account") == 3
+    assert FencingGuard().highest(connection, "account") is None
     connection.rollback()
+
+
+def test_the_table_may_be_named_with_its_schema(kind: str, connection: Any) -> None:
+    guard = FencingGuard(table={"sqlite": "main", "postgresql": "public", "mariadb": "bank"}[kind] + ".fencing_tokens")
+    guard.create_table(connection)
+    guard.check(connection, "account", 3)
+    assert FencingGuard().highest(connection, "account") == 3
 
 
 @pytest.mark.parametrize("how", ["in a transaction", "outside"])
@@ -205,7 +206,7 @@ def test_the_table_is_made_in_a_pipeline(guard: FencingGuard, database: Database
             connection.commit()
 
 
-@pytest.mark.parametrize("server", [pytest.param("postgresql", marks=pytest.mark.interop)], indirect=True)
+@only("postgresql")
 def test_who_waits_for_the_table_may_be_interrupted(database: Database) -> None:
     """What interrupted it is told, not what could not be done after it. SQLite lets nobody interrupt who waits."""
     guard = FencingGuard(database.paramstyle, "tokens_of_one")
@@ -243,3 +244,182 @@ def test_what_has_no_name_is_no_object(guard: FencingGuard, connection: Any) -> 
     with pytest.raises(Exception, match="(?i)null"):
         guard.check(connection, None, 9)  # type: ignore[arg-type]
     connection.rollback()
+
+
+#: Each is another object, and none is SQL or a placeholder.
+NAMES = [
+    "a",
+    "A",
+    "a ",
+    "á",
+    "",
+    "'",
+    "''",
+    "\\",
+    "\\'; --",
+    "%s",
+    "%",
+    "?",
+    ":a",
+    "$1",
+    "$$",
+    "/*",
+    "😀",
+    "😁",
+    "é" * 1024,
+]
+
+
+@pytest.mark.parametrize("name", [7, uuid.UUID(int=7)])
+def test_a_primary_key_stands_for_its_text(guard: FencingGuard, connection: Any, name: Any) -> None:
+    guard.check(connection, name, 3)
+    assert guard.highest(connection, str(name)) == 3
+
+
+def test_names_are_stored_and_compared_exactly(guard: FencingGuard, connection: Any) -> None:
+    for token, name in reversed(list(enumerate(NAMES))):
+        guard.check(connection, name, token)
+    stored = [name for (name,) in execute(connection, "SELECT object FROM fencing_tokens ORDER BY token")]
+    assert [name.decode() if isinstance(name, bytes) else name for name in stored] == NAMES
+
+
+@pytest.mark.parametrize(
+    ("kind", "setting"),
+    [
+        pytest.param("postgresql", "SET standard_conforming_strings = off", marks=pytest.mark.interop),
+        pytest.param("postgresql", "SET client_encoding = 'SJIS'", marks=pytest.mark.interop),
+        pytest.param("mariadb", "SET NAMES latin1", marks=pytest.mark.interop),
+        pytest.param("mariadb", "SET sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES'", marks=pytest.mark.interop),
+        pytest.param("mariadb", "SET sql_safe_updates = 1", marks=pytest.mark.interop),
+    ],
+)
+def test_a_name_is_one_object_whatever_the_connection_has_set(guard, database, connection, setting) -> None:
+    for name in NAMES:
+        guard.check(connection, name, 6)
+    connection.commit()
+    with closing(database.connect()) as other:
+        execute(other, setting)
+        for name in NAMES:
+            with pytest.raises(StaleToken):
+                guard.check(other, name, 5)
+
+
+@only("sqlite", "postgresql")
+def test_the_rows_of_release_0_4_still_fence(guard: FencingGuard, database: Database, connection: Any) -> None:
+    """It made this table, and passed the name as a parameter."""
+    execute(connection, "DROP TABLE fencing_tokens")
+    execute(
+        connection, "CREATE TABLE fencing_tokens (object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"
+    )
+    place, names = ("?", [*NAMES, "a\0b"]) if database.kind == "sqlite" else ("%s", NAMES)
+    for name in names:
+        connection.execute(f"INSERT INTO fencing_tokens VALUES ({place}, 6)", (name,))
+        with pytest.raises(StaleToken):
+            guard.check(connection, name, 5)
+        guard.check(connection, name, 7)
+    assert execute(connection, "SELECT token FROM fencing_tokens") == [(7,)] * len(names)
+
+
+@only("postgresql", "mariadb")
+def test_a_check_locks_no_other_object(guard: FencingGuard, database: Database, connection: Any) -> None:
+    guard.check(connection, "b", 1)
+    connection.commit()
+    guard.check(connection, "b", 1)
+    guard.check(connection, "d", 1)
+    with closing(database.connect()) as other:
+        execute(other, database.no_waiting)
+        for name in "ace":
+            guard.check(other, name, 2)
+        assert guard.highest(other, "e") == 2
+
+
+@only("postgresql")
+def test_a_check_uses_the_index(guard: FencingGuard, connection: Any) -> None:
+    execute(connection, "INSERT INTO fencing_tokens SELECT n, n FROM generate_series(1, 5000) n")
+    scans = "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relname = 'fencing_tokens'"
+    before = execute(connection, scans)
+    guard.check(connection, "account", 1)
+    assert execute(connection, scans) == before
+
+
+@only("postgresql")
+def test_the_error_of_a_failed_transaction_is_let_through(guard: FencingGuard, connection: Any) -> None:
+    with pytest.raises(Exception, match="division"):
+        execute(connection, "SELECT 1 / 0")
+    with pytest.raises(Exception, match="transaction is aborted"):
+        guard.check(connection, "account", 1)
+
+
+def test_a_missing_table_is_not_reported_as_a_missing_transaction(connection: Any) -> None:
+    with pytest.raises(Exception, match="no_table") as raised:
+        FencingGuard(table="no_table").check(connection, "account", 1)
+    assert not isinstance(raised.value, OutsideTransaction)
+
+
+@only("mariadb")
+def test_a_snapshot_does_not_hide_a_newer_token(guard: FencingGuard, database: Database, connection: Any) -> None:
+    guard.check(connection, "account", 5)
+    connection.commit()
+    assert guard.highest(connection, "account") == 5  # takes the snapshot
+    with closing(database.connect()) as new:
+        guard.check(new, "account", 6)
+        new.commit()
+    with pytest.raises(StaleToken):
+        guard.check(connection, "account", 5)
+
+
+@only("mariadb")
+@pytest.mark.parametrize("engine", ["MyISAM", "Aria"])
+def test_a_table_without_transactions_is_refused_until_it_is_converted(guard, connection, engine) -> None:
+    execute(connection, "ALTER TABLE fencing_tokens MODIFY object VARBINARY(200)")
+    execute(connection, f"ALTER TABLE fencing_tokens ENGINE={engine}")
+    with pytest.raises(OutsideTransaction, match="must be an InnoDB table") as raised:
+        guard.check(connection, "account", 5)
+    execute(connection, str(raised.value).partition(": ")[2])
+    guard.check(connection, "account", 4)
+
+
+@only("mariadb")
+@pytest.mark.parametrize(("name", "token"), [("ACCOUNT", 4), ("account ", 6), ("a" * 20, 5), ("account", 1 << 40)])
+def test_a_table_of_the_users_own_that_changes_a_name_or_a_token_is_named(guard, connection, name, token) -> None:
+    execute(connection, "SET sql_mode = ''")
+    execute(connection, "ALTER TABLE fencing_tokens MODIFY object VARCHAR(10) CHARSET utf8mb4, MODIFY token INT")
+    guard.check(connection, "account", 5)
+    with pytest.raises(ValueError, match="too narrow, or the collation"):
+        guard.check(connection, name, token)
+
+
+@only("mariadb")
+def test_a_transaction_that_ddl_has_committed_is_none(guard: FencingGuard, database: Database) -> None:
+    with closing(database.connect_plain()) as connection:
+        execute(connection, "BEGIN")
+        execute(connection, "ALTER TABLE account COMMENT 'changed'")
+        with pytest.raises(OutsideTransaction):
+            guard.check(connection, "account", 1)
+
+
+def test_a_layer_that_commits_each_write_is_refused(guard: FencingGuard, connection: Any) -> None:
+    """As SQLAlchemy 1.4 does outside `begin()`, while the driver's autocommit is off."""
+    cursor = connection.cursor()
+
+    class Committing:
+        fetchall = cursor.fetchall
+
+        def execute(self, statement: str) -> None:
+            cursor.execute(statement)
+            if statement.startswith(("INSERT", "UPDATE")):
+                connection.commit()
+
+    with pytest.raises(OutsideTransaction):
+        guard.check(Committing(), "account", 1)
+
+
+@pytest.mark.parametrize("thing", [None, "bank.sqlite3", object()], ids=["none", "text", "object"])
+def test_what_is_no_connection_is_refused(thing: Any) -> None:
+    with pytest.raises(TypeError, match="pass the connection, session or cursor"):
+        FencingGuard().check(thing, "account", 1)
+
+
+def test_a_stale_token_can_be_reported_by_another_process() -> None:
+    copy = pickle.loads(pickle.dumps(StaleToken("account", 5, 6)))
+    assert (copy.object_name, copy.token, copy.highest) == ("account", 5, 6)

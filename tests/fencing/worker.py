@@ -27,14 +27,14 @@ ACCEPT = "INSERT INTO accepted (kind, token) VALUES (?, ?)"
 
 def make_tables(database: sqlite3.Connection) -> None:
     with database:
-        FencingGuard(sqlite3.paramstyle).create_table(database)
+        FencingGuard().create_table(database)
         database.execute("CREATE TABLE number (kind TEXT PRIMARY KEY, value INTEGER)")
         database.execute("CREATE TABLE accepted (place INTEGER PRIMARY KEY AUTOINCREMENT, kind TEXT, token INTEGER)")
         database.executemany("INSERT INTO number VALUES (?, 0)", [("fenced",), ("plain",)])
 
 
 def work_fenced(client: KazooClient, database: sqlite3.Connection, name: str) -> None:
-    guard = FencingGuard(sqlite3.paramstyle)
+    guard = FencingGuard()
     lock = FencedLock(client, "/locks/fenced", name)
     while True:
         with lock.acquire() as lease:

@@ -5,6 +5,7 @@ It needs neither Kazoo nor a server: the tokens come with the requests.
 
 from znoded.fencing.errors import OutsideTransaction, StaleToken
 from znoded.fencing.in_process import InProcessGuard
-from znoded.fencing.sql import FencingGuard
+from znoded.fencing.sql import AsyncFencingGuard, FencingGuard
+from znoded.forks import ForkError
 
-__all__ = ["FencingGuard", "InProcessGuard", "OutsideTransaction", "StaleToken"]
+__all__ = ["AsyncFencingGuard", "FencingGuard", "ForkError", "InProcessGuard", "OutsideTransaction", "StaleToken"]

@@ -12,6 +12,10 @@ class StaleToken(Exception):
         self.token = token
         self.highest = highest
 
+    def __reduce__(self) -> tuple[type[StaleToken], tuple[str, int, int]]:
+        """Process pools and task queues pickle what a job raised."""
+        return type(self), (self.object_name, self.token, self.highest)
+
 
 class OutsideTransaction(Exception):
     """The token was checked outside of a transaction, so that the check would be over before the write."""

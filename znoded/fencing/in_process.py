@@ -8,15 +8,20 @@ from contextlib import contextmanager
 
 from znoded.fencing.errors import StaleToken
 from znoded.fencing.tokens import Token, token_number
+from znoded.forks import Origin
 
 
 class InProcessGuard:
-    """Remembers the highest token per object for as long as the process lives; a few dozen bytes for each."""
+    """Remembers the highest token per object for as long as the process lives; a few dozen bytes for each.
+
+    In a forked process its methods raise ForkError, since a copy would not see the tokens of the other processes.
+    """
 
     def __init__(self) -> None:
         self._highest: dict[str, int] = {}
         self._users: dict[str, int] = {}  # the threads that are in the block of an object
         self._changed = threading.Condition()
+        self._origin = Origin()
 
     @contextmanager
     def holding(self, object_name: str, token: Token) -> Iterator[None]:
@@ -26,6 +31,7 @@ class InProcessGuard:
         StaleToken, and RuntimeError in a block of the same object, which would wait for itself. Raises
         TypeError or ValueError if the token is neither a whole number nor its decimal text.
         """
+        self._check_process()
         token = token_number(token)
         thread = threading.get_ident()
         with self._changed:
@@ -40,10 +46,18 @@ class InProcessGuard:
         try:
             yield
         finally:
-            with self._changed:
-                del self._users[object_name]
-                self._changed.notify_all()
+            if not self._origin.is_inherited:  # in a child, a thread that no longer exists may hold the lock
+                with self._changed:
+                    del self._users[object_name]
+                    self._changed.notify_all()
 
     def highest(self, object_name: str) -> int | None:
         """The highest token seen; None if there was none."""
+        self._check_process()
         return self._highest.get(object_name)
+
+    def _check_process(self) -> None:
+        self._origin.check(
+            "this InProcessGuard",
+            "a copy in each process fences nothing. Use FencingGuard, or make it in the one process that writes",
+        )

@@ -1,0 +1,196 @@
+"""The guard's SQL for SQLite from 3.24, PostgreSQL from 9.5 and MariaDB.
+
+The database itself is asked what it is and whether a transaction is open. Drivers and frameworks may be wrong about
+that, or not say. Statements have no parameters, because placeholders depend on the driver and on its configuration. A
+token is an integer, and `literal` encodes a name so that no setting of the connection changes how it is read.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Protocol
+
+from znoded.fencing.connections import Statements
+from znoded.fencing.errors import OutsideTransaction
+
+#: Only SQLite does not convert the text to compare it, and only MariaDB and MySQL run the comment.
+_WHICH_DIALECT = "SELECT CASE WHEN '1' = 1 THEN 1 /*! + 1 */ ELSE 0 END AS dialect"
+_COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"  # SQLite's keys may be NULL else
+_NO_TRANSACTION = "begin a transaction first: the token check and the write must be atomic"
+
+
+class Dialect(Protocol):
+    """The guard's table in one kind of database. A `name` is what `literal` returned."""
+
+    def literal(self, object_name: bytes) -> str:
+        """An SQL expression for this UTF-8 text."""
+
+    async def create_table(self) -> None:
+        """Create the table unless it exists, even if others do so at the same time."""
+
+    async def advance(self, name: str, token: int) -> int | None:
+        """Lock the object's row until the transaction ends, raise its token to this one, and return its token.
+
+        Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
+        """
+
+    async def read(self, name: str) -> int | None:
+        """The object's token; None if it has no row."""
+
+
+async def dialect_of(sql: Statements, table: str) -> Dialect:
+    dialects: tuple[Dialect, ...] = (_SQLite(sql, table), _PostgreSQL(sql, table), _MariaDB(sql, table))
+    return dialects[int(await sql.value(_WHICH_DIALECT))]
+
+
+class _SQLite:
+    def __init__(self, sql: Statements, table: str) -> None:
+        self._sql = sql
+        self._table = table
+
+    def literal(self, object_name: bytes) -> str:
+        """Not in hexadecimal, which SQLite would read in the file's encoding. Only the quote is special there."""
+        return "'" + object_name.decode().replace("'", "''").replace("\0", "' || char(0) || '") + "'"
+
+    async def create_table(self) -> None:
+        await self._sql.run(f"CREATE TABLE IF NOT EXISTS {self._table} {_COLUMNS}")
+
+    async def advance(self, name: str, token: int) -> int | None:
+        await self._sql.run(_empty_write(self._table))
+        try:
+            await self._sql.run("BEGIN")  # a savepoint would prove nothing: it begins a transaction here
+        except Exception as error:
+            if "within a transaction" not in _database_message(error):
+                raise
+        else:
+            await self._sql.run("COMMIT")
+            raise OutsideTransaction(_NO_TRANSACTION)
+        await self._sql.run(_upsert(self._table, name, token))
+        return await self.read(name)
+
+    async def read(self, name: str) -> int | None:
+        token = await self._sql.value(_select(self._table, name))
+        if isinstance(token, str | bytes):  # SQLite stores these in any column, and sorts them above all numbers
+            raise ValueError(
+                f"the stored token of {name} is {token!r:.40}, not a number: set it to the token of the present holder"
+            )
+        return _number(token)
+
+
+class _PostgreSQL:
+    def __init__(self, sql: Statements, table: str) -> None:
+        self._sql = sql
+        self._table = table
+
+    def literal(self, object_name: bytes) -> str:
+        """With the column's collation, or its index would not be used."""
+        return f"convert_from(decode('{object_name.hex()}', 'hex'), 'UTF8') COLLATE \"default\""
+
+    async def create_table(self) -> None:
+        """Despite IF NOT EXISTS, PostgreSQL fails a transaction that had to wait for another one to create it."""
+        await self._sql.run(
+            f"DO $$ BEGIN CREATE TABLE IF NOT EXISTS {self._table} {_COLUMNS};"
+            " EXCEPTION WHEN unique_violation OR duplicate_table OR duplicate_object THEN NULL; END $$"
+        )
+
+    async def advance(self, name: str, token: int) -> int | None:
+        try:
+            await _use_savepoint(self._sql, self._table)
+            await self._sql.run(_upsert(self._table, name, token))
+            return await self.read(name)  # in a pipeline, this is where an earlier statement's error arrives
+        except Exception as error:
+            if not _is_about_savepoint(error):
+                raise
+            with suppress(Exception):  # collect the results that a pipeline still owes
+                await self._sql.value("SELECT 1")
+            raise OutsideTransaction(_NO_TRANSACTION) from None
+
+    async def read(self, name: str) -> int | None:
+        return _number(await self._sql.value(_select(self._table, name)))
+
+
+class _MariaDB:
+    def __init__(self, sql: Statements, table: str) -> None:
+        self._sql = sql
+        self._table = table
+
+    def literal(self, object_name: bytes) -> str:
+        """It is compared as bytes, whatever the column's collation."""
+        return f"CAST(x'{object_name.hex()}' AS BINARY)"
+
+    async def create_table(self) -> None:
+        """A binary key, since the usual collations ignore case and trailing spaces."""
+        if await self._is_innodb() is None:  # CREATE TABLE commits the open transaction, even if the table exists
+            await self._sql.run(
+                f"CREATE TABLE IF NOT EXISTS {self._table}"
+                " (object VARBINARY(3072) NOT NULL PRIMARY KEY, token BIGINT NOT NULL) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
+            )
+
+    async def advance(self, name: str, token: int) -> int | None:
+        try:
+            await _use_savepoint(self._sql, self._table)
+        except Exception as error:
+            if not _is_about_savepoint(error):
+                raise
+            raise OutsideTransaction(_NO_TRANSACTION) from None
+        if not await self._is_innodb():
+            raise OutsideTransaction(
+                f"{self._table} must be an InnoDB table to take part in the transaction:"
+                f" ALTER TABLE {self._table} ENGINE=InnoDB"
+            )
+        await self._sql.run(
+            f"INSERT INTO {self._table} (object, token) VALUES ({name}, {token})"
+            f" ON DUPLICATE KEY UPDATE token = GREATEST(token, {token})"
+        )
+        # A plain read would see the transaction's snapshot, which may be older than the newest token.
+        return _number(await self._sql.value(f"{_select(self._table, name)} FOR UPDATE"))
+
+    async def read(self, name: str) -> int | None:
+        return _number(await self._sql.value(_select(self._table, name)))
+
+    async def _is_innodb(self) -> int | None:
+        """None if there is no such table."""
+        schema, _, table = self._table.rpartition(".")
+        query = (
+            "SELECT engine = 'InnoDB' AS is_innodb FROM information_schema.tables"
+            f" WHERE table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{table}'"
+        )
+        return _number(await self._sql.value(query))
+
+
+def _upsert(table: str, name: str, token: int) -> str:
+    return (
+        f"INSERT INTO {table} AS known (object, token) VALUES ({name}, {token})"
+        " ON CONFLICT (object) DO UPDATE SET token = excluded.token WHERE excluded.token >= known.token"
+    )
+
+
+def _select(table: str, name: str) -> str:
+    return f"SELECT token FROM {table} WHERE object = {name}"
+
+
+def _empty_write(table: str) -> str:
+    """For a layer that begins a transaction before a write, as sqlite3 does, or commits after one."""
+    return f"UPDATE {table} SET token = token WHERE object = '' AND 1 = 0"
+
+
+async def _use_savepoint(sql: Statements, table: str) -> None:
+    """Fails unless one transaction spans the three statements."""
+    await sql.run("SAVEPOINT fencing_savepoint")
+    await sql.run(_empty_write(table))
+    await sql.run("RELEASE SAVEPOINT fencing_savepoint")
+
+
+def _is_about_savepoint(error: Exception) -> bool:
+    """The word is in the server's message in any language, and drivers have no common place for error codes."""
+    return "savepoint" in _database_message(error).lower()
+
+
+def _database_message(error: BaseException) -> str:
+    """The driver's own message. That of SQLAlchemy also quotes the statement."""
+    return str(getattr(error, "orig", error))
+
+
+def _number(value: int | str | bytes | None) -> int | None:
+    """A driver may be configured to return every value as text."""
+    return None if value is None else int(value)
