@@ -6,6 +6,8 @@ import threading
 import pytest
 from kazoo.security import make_digest_acl
 
+from tests.recipes.conftest import TOML
+from tests.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config, config_file, subtree
 
@@ -81,6 +83,26 @@ def test_it_starts_and_runs_through_an_outage(client, proxy, path, tmp_path):
         wait_until(lambda: running.is_current)
         client.set(f"{path}/n", b"3")
         wait_until(lambda: running.value == {"n": 3})
+
+
+def test_a_server_that_is_replaced_by_an_empty_one(connect, tmp_path_factory, monkeypatch):
+    monkeypatch.setattr(cached_config, "OUTAGE_S", 0.1)
+    with ServerProcess(tmp_path_factory.mktemp("old"), TOML) as old:
+        given = connect(old.address)
+        given.create("/app", b"1")
+        for _ in range(50):
+            given.set("/app", b"1")
+        with config_of(old.address, "/app") as own, config_of(given, "/app") as borrowing:
+            old.kill()
+            with ServerProcess(tmp_path_factory.mktemp("new"), TOML, port=old.port) as new:
+                wait_until(lambda: "/app does not exist" in str(own.error))
+                wait_until(lambda: "call restart()" in str(borrowing.error))
+                connect(new.address).create("/app", b"2")
+                wait_until(lambda: own.is_current)
+                assert (own.value, borrowing.value, borrowing.is_current) == ({"": b"2"}, {"": b"1"}, False)
+                given.restart()
+                wait_until(lambda: borrowing.is_current)
+                assert (borrowing.value, borrowing.error) == ({"": b"2"}, None)
 
 
 DAMAGE = {

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import _thread
 import logging
 import math
 import os
 import random
+import threading
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
@@ -14,8 +17,9 @@ from typing import Any, Generic, Self, TypeVar, cast
 from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.paths import normpath
 
+from znoded.forks import after_fork
 from znoded.recipes import config_file
-from znoded.recipes.connection import Connection, check_client
+from znoded.recipes.connection import Connection, check_client, hosts_of
 from znoded.recipes.errors import ConfigUnavailable
 from znoded.recipes.subtree import Subtree
 from znoded.recipes.watching import watching
@@ -27,6 +31,10 @@ Znodes = Mapping[str, bytes]
 SAVED_TIMEOUT_S = 2.0
 #: After a failure, whose end no watch may report.
 RETRY_S = 2.0
+#: Without a connection for longer than a failover takes, `error` says so.
+OUTAGE_S = 5.0
+#: A forked process that does not use the value is left alone for so long: to run another program, or to apply gevent.
+AFTER_FORK_S = 2.0
 _CLOSE_POLL_S = 0.1
 
 log = logging.getLogger("znoded.recipes")
@@ -39,6 +47,8 @@ class CachedConfig(Generic[T]):
     znodes by their paths relative to `path`. It returns the value, or raises to reject it; without it, that mapping is
     the value. `cache_file` keeps the last accepted mapping. `on_change` is called with each new value, the first too.
     A change is read after a random time of up to `jitter_s`, so that many processes do not read at once.
+
+    A forked process goes on following the subtree, with a connection of its own.
     """
 
     def __init__(
@@ -66,10 +76,13 @@ class CachedConfig(Generic[T]):
         self._jitter_s = jitter_s
         self._timeout_s = timeout_s
         self._follower: _Follower[T] | None = None
+        #: By process id, since a child may inherit a mutex that is held.
+        self._mutexes = {os.getpid(): threading.Lock()}
 
     @property
     def value(self) -> T:
         """The last good value, from memory. Raises ConfigUnavailable before `start`."""
+        self._notice_fork()
         if self._follower is None or self._follower.accepted is None:
             raise ConfigUnavailable(f"no value of {self.path} yet: call start(), or use a with block")
         return self._follower.accepted[1]
@@ -77,11 +90,13 @@ class CachedConfig(Generic[T]):
     @property
     def is_current(self) -> bool:
         """Whether the value is the cluster's, as far as is known: connected, and no change is unread or rejected."""
+        self._notice_fork()
         return self._follower is not None and self._follower.is_current
 
     @property
     def error(self) -> Exception | None:
-        """Why the latest read gave no value, such as what `validate` raised; None if it gave one."""
+        """Why the latest read gave no value, such as what `validate` raised, or why none is possible; else None."""
+        self._notice_fork()
         return self._follower.error if self._follower else None
 
     def start(self) -> Self:
@@ -89,12 +104,13 @@ class CachedConfig(Generic[T]):
 
         Raises ConfigUnavailable if there is neither after `timeout_s`.
         """
-        if self._follower is not None and not self._follower.is_closed:
-            return self
-        validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
-        self._follower = _Follower(Connection(self._client), self.path, validate, self._file, self._on_change)
+        with self._mutex():
+            if self._follower is not None and not self._follower.is_closed:
+                return self
+            follower = self._new_follower()
+            _started.add(self)
         try:
-            self._follower.start(self._timeout_s, self._jitter_s)
+            follower.start(self._timeout_s, self._jitter_s)
         except BaseException:
             self.close()
             raise
@@ -102,6 +118,8 @@ class CachedConfig(Generic[T]):
 
     def close(self) -> None:
         """Stop following the subtree. The value stays."""
+        with self._mutex():
+            _started.discard(self)
         if self._follower is not None:
             self._follower.close()
 
@@ -110,6 +128,56 @@ class CachedConfig(Generic[T]):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _new_follower(self) -> _Follower[T]:
+        """One that takes over from the parent's keeps its value."""
+        accepted = self._follower.accepted if self._follower and self in _started else None
+        validate = self._validate or cast("Callable[[Znodes], T]", lambda znodes: znodes)
+        connection = Connection(self._client, replace_inherited=True)
+        self._follower = _Follower(connection, self.path, validate, self._file, self._on_change, accepted)
+        return self._follower
+
+    def _mutex(self) -> threading.Lock:
+        return self._mutexes.setdefault(os.getpid(), threading.Lock())
+
+    def _is_first_use_in_child(self) -> bool:
+        if os.getpid() in self._mutexes:
+            return False
+        mutex = threading.Lock()
+        return self._mutexes.setdefault(os.getpid(), mutex) is mutex and self in _started
+
+    def _notice_fork(self) -> None:
+        if self._is_first_use_in_child():
+            threading.Thread(target=self._follow_in_child, daemon=True).start()
+
+    def _follow_unasked(self) -> None:
+        """On one thread throughout: if gevent is applied meanwhile, Kazoo's greenlets need this thread to live."""
+        time.sleep(AFTER_FORK_S)
+        if self._is_first_use_in_child():
+            self._follow_in_child()
+
+    def _follow_in_child(self) -> None:
+        with self._mutex():
+            if self not in _started or self._follower is None or not self._follower.is_closed:
+                return
+            try:
+                follower = self._new_follower()
+            except Exception as error:
+                log.warning("%s: cannot follow it after the fork: %r", self.path, error)
+                self._follower.error = error
+                return
+        follower.follow(self._jitter_s)
+
+
+_started: set[CachedConfig[Any]] = set()
+
+
+def _follow_all_in_child() -> None:
+    for config in list(_started):
+        _thread.start_new_thread(config._follow_unasked, ())  # Thread.start would wait, and let other greenlets run
+
+
+after_fork(_follow_all_in_child)
 
 
 class _Follower(Generic[T]):
@@ -122,8 +190,9 @@ class _Follower(Generic[T]):
         validate: Callable[[Znodes], T],
         file: Path | None,
         on_change: Callable[[T], object] | None,
+        accepted: tuple[Znodes, T] | None,
     ) -> None:
-        self.accepted: tuple[Znodes, T] | None = None
+        self.accepted = accepted
         self.error: Exception | None = None
         self._cluster = connection
         self._client = client = connection.client
@@ -134,7 +203,7 @@ class _Follower(Generic[T]):
         self._on_change = on_change
         self._watching = watching(client)
         self._subtree = Subtree(client, path, self._watching.happened, self._result)
-        self._saved: Znodes | None = None
+        self._saved = accepted[0] if accepted else None
         self._is_read = False
         self._has_watches = False
         self._mutex = client.handler.rlock_object()
@@ -142,15 +211,15 @@ class _Follower(Generic[T]):
 
     @property
     def is_closed(self) -> bool:
-        return bool(self._closed.is_set())
+        return self._cluster.origin.is_inherited or bool(self._closed.is_set())
 
     @property
     def is_current(self) -> bool:
         return not self._changed.is_set() and self._is_read and self._client.connected and not self.is_closed
 
     def start(self, timeout_s: float, jitter_s: float) -> None:
-        saved = self._load()
-        self._client.handler.spawn(self._follow, jitter_s)
+        saved = self.accepted or self._load()
+        self._client.handler.spawn(self.follow, jitter_s)
         if saved is not None:
             self._has_read.wait(min(timeout_s, SAVED_TIMEOUT_S))
             with self._mutex:
@@ -162,6 +231,8 @@ class _Follower(Generic[T]):
             raise ConfigUnavailable(message) from self.error
 
     def close(self) -> None:
+        if self._cluster.origin.is_inherited:
+            return
         with self._mutex:  # after which nothing is saved, and `on_change` is not called
             self._closed.set()
         self._changed.set()
@@ -183,21 +254,41 @@ class _Follower(Generic[T]):
         self._saved = znodes
         return znodes, value
 
-    def _follow(self, jitter_s: float) -> None:
+    def follow(self, jitter_s: float) -> None:
+        """Until `close`."""
         self._client.add_listener(self._connection_changed)
         try:
             with self._watching.listening(self._happened):
                 while not self.is_closed:
                     self._is_read = False
                     self._changed.clear()
-                    is_done = not self._client.connected or self._refresh()
-                    if not self.is_closed:
-                        self._changed.wait(None if is_done else RETRY_S)
+                    if not self._client.connected:
+                        self._wait_for_connection()
+                    else:
+                        is_done = self._refresh()
+                        if not self.is_closed:
+                            self._changed.wait(None if is_done else RETRY_S)
                     if self._has_read.is_set() or self._has_value.is_set():  # only `start` is spared the jitter
                         self._closed.wait(random.uniform(0, jitter_s))
         finally:
             self._is_read = False
             self._client.remove_listener(self._connection_changed)
+
+    def _wait_for_connection(self) -> None:
+        """A server that has lost its data never accepts a client that has seen a later zxid than its own."""
+        reason = f"no answer from the cluster at {hosts_of(self._client)}"
+        if self._cluster.is_own:
+            self._client.last_zxid = 0  # no read can go back in time, since each begins with a sync
+        else:
+            reason += "; if the servers are up but were emptied or restored, call restart() of the KazooClient"
+        if not self.is_closed and not self._changed.wait(OUTAGE_S):
+            self._fail(ConfigUnavailable(reason))
+            self._changed.wait()
+
+    def _fail(self, error: Exception) -> None:
+        if repr(error) != repr(self.error) and not self.is_closed:
+            log.warning("%s: keeping the last good value: %r", self._path, error)
+        self.error = error
 
     def _refresh(self) -> bool:
         """Read, validate, save and publish. Returns False if that has to be tried again without a change."""
@@ -209,9 +300,7 @@ class _Follower(Generic[T]):
             known = self.accepted
             value = known[1] if known and known[0] == znodes else self._validate(znodes)
         except Exception as error:
-            if repr(error) != repr(self.error) and not self.is_closed:
-                log.warning("%s: keeping the last good value: %r", self._path, error)
-            self.error = error
+            self._fail(error)
             self._has_read.set()
             return False
         with self._mutex:
@@ -248,9 +337,9 @@ class _Follower(Generic[T]):
         self._has_value.set()
 
     def _result(self, answer: Any) -> Any:
-        """Kazoo keeps a request until it is connected again, which `close` must not wait for."""
+        """Kazoo keeps a request until it is connected again, which may be never."""
         while not answer.ready():
-            if self.is_closed:
+            if self.is_closed or not self._client.connected:
                 raise ConnectionLoss
             answer.wait(_CLOSE_POLL_S)
         return answer.get()

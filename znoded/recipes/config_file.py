@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import os
+import sys
 import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
@@ -32,17 +33,18 @@ def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
     finally:
         with suppress(FileNotFoundError):
             os.unlink(temporary)
-    directory = os.open(file.parent, os.O_RDONLY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    if sys.platform != "win32":  # which opens no directory
+        directory = os.open(file.parent, os.O_RDONLY)
+        try:
+            os.fsync(directory)
+        finally:
+            os.close(directory)
 
 
 def load(file: Path, path: str) -> dict[str, bytes]:
     """What was saved for `path`. Raises OSError and ValueError."""
     with file.open("rb") as stream:
-        if os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
+        if sys.platform != "win32" and os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
             raise ValueError("it belongs to another user")
         text = stream.read(MAX_FILE_BYTES)
     try:

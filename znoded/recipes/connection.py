@@ -78,9 +78,9 @@ class Connection:
                 )
             self.client = _like(client)
         self.is_own = self.client is not client
-        note_use(self.client)
         if self.is_own:
             self.client.start_async()
+        note_use(self.client)
         self._closing = self.client.handler.lock_object()
         self._is_closed = self.client.handler.event_object()
 

@@ -2,37 +2,43 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
 import threading
 from contextlib import suppress
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from kazoo.client import KazooClient
 from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.forks import after_fork
+from znoded.forks import Origin, after_fork
 
 _used: WeakSet[Any] = WeakSet()
 _inherited: WeakSet[Any] = WeakSet()
+#: By the thread of a client's connection, for forks that run no hooks.
+_origins: WeakKeyDictionary[Any, Origin] = WeakKeyDictionary()
+_SILENT = logging.Logger("inherited", logging.CRITICAL)
 
 
 def note_use(client: Any) -> None:
     """A recipe relies on this client's session, so no forked child may use it or keep it alive."""
     if isinstance(client, KazooClient):
         _used.add(client)
+        if (thread := client._connection._connection_routine) is not None:
+            _origins.setdefault(thread, Origin())
 
 
 def is_inherited(client: Any) -> bool:
     """Whether the client was started in a process from which this one was forked."""
     if not isinstance(client, KazooClient):
         return False
-    if client in _inherited:
+    thread = client._connection._connection_routine
+    if client in _inherited or (thread in _origins and _origins[thread].is_inherited):
         return True
-    thread = client._connection._connection_routine  # of a client that no recipe had used before the fork
-    has_vanished = isinstance(thread, threading.Thread) and not thread.is_alive()
+    has_vanished = isinstance(thread, threading.Thread) and not thread.is_alive()  # no recipe used it before the fork
     return has_vanished and not client._connection.connection_stopped.is_set()
 
 
@@ -41,6 +47,9 @@ def _detach_all() -> None:
         if not client._stopped.is_set():
             _inherited.add(client)
             _detach(client)
+    if _inherited:  # under gevent, a thread of the parent that ends here would print a KeyError
+        for thread in set(getattr(threading, "_dangling", ())).difference(threading.enumerate()):
+            vars(thread)["_delete"] = lambda: None
 
 
 def _detach(client: Any) -> None:
@@ -52,6 +61,7 @@ def _detach(client: Any) -> None:
     client._stopped.set()
     client._queue.appendleft((_CONNECTION_DROP, None))  # ends a connection that is being opened
     connection = client._connection
+    connection.logger = _SILENT
     at_end, other_end = socket.socketpair()
     with at_end, other_end:
         for shared in filter(None, (connection._socket, connection._read_sock, connection._write_sock)):
