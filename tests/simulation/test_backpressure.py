@@ -121,6 +121,24 @@ def test_a_follower_at_its_limit_takes_entries_when_the_quorum_needs_it(play):
     play(steps)
 
 
+def test_a_follower_that_lags_stays_closed_while_another_at_its_limit_makes_the_quorum(play):
+    def steps(run, catch_up, flood, leader, other, sick):
+        catch_up.fail(sick)
+        flood(1.5)
+        last_index = sick.replica.last_index
+        assert last_index < other.replica.last_index - 10
+        stop_writes(run, catch_up, flood, other)
+        other.replica._node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
+        run._await("rate of 0", lambda: not sick.replica._backpressure._quorum_rate)
+        new_holder(run, 7)
+        assert sick.replica.last_index == last_index
+        other.end()
+        new_holder(run, 8)
+        assert sick.replica.last_index > last_index
+
+    play(steps)
+
+
 def test_the_leader_and_the_follower_log_that_the_follower_is_behind(play, monkeypatch):
     monkeypatch.setattr(event_log, "log", Mock())
 

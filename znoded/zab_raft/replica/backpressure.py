@@ -28,8 +28,9 @@ HALVING_S = 2
 REPORT_ELECTIONS = 2
 RETRY_ELECTIONS = 5
 
-#: A `FrameKind.WRITE_RATE`: the sender's own rate and the quorum's, in bytes a second. The latter counts from a leader.
-_REPORT = Struct(">qq")
+#: A `FrameKind.WRITE_RATE`: the sender's own rate in bytes a second. What follows counts from a leader: the quorum's
+#: rate, and the index that a voter at its limit must have for the quorum to need it.
+_REPORT = Struct(">qqq")
 
 
 def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
@@ -62,6 +63,7 @@ class Backpressure:
         self._events = events
         self._ticks = 0
         self._own_rate = self._leader_rate = self._quorum_rate = UNLIMITED
+        self._needed_from_index = EVERYTHING
         self._leader_ticks_left = 0
         self._reports: dict[int, tuple[int, int]] = {}  # by raft id: its rate, and the tick at which that lapses
         self._was_limited = self._was_refusing = self._has_told = False
@@ -81,17 +83,18 @@ class Backpressure:
             and node.committed_index > stored.snapshot.index
             and node.leader not in (NOBODY, node.id)
             and self._peers.level_of(node.leader) >= Level.HEALING
-            and (self._quorum_rate > 0 or node.id not in node.configuration.deciders)
+            and (stored.last_index < self._needed_from_index or node.id not in node.configuration.deciders)
         )
 
     def reported(self, raft_id: int, report: bytes) -> None:
         if len(report) < _REPORT.size:
             return
-        rate, quorum_rate = (max(0, each) for each in _REPORT.unpack_from(report))
+        rate, quorum_rate, needed_from_index = (max(0, each) for each in _REPORT.unpack_from(report))
         lasts_ticks = REPORT_ELECTIONS * self._election_ticks
         self._reports[raft_id] = rate, self._ticks + lasts_ticks
         if raft_id == self._node.leader:
             self._leader_rate, self._quorum_rate, self._leader_ticks_left = rate, quorum_rate, lasts_ticks
+            self._needed_from_index = needed_from_index
 
     def tick(self, is_writable: bool) -> None:
         """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
@@ -102,11 +105,13 @@ class Backpressure:
         self._reports = {raft_id: each for raft_id, each in self._reports.items() if each[1] > self._ticks}
         if node.leading_term:
             self._leader_rate, self._quorum_rate = self._own_rate, self._best_quorum_rate()
+            self._needed_from_index = EVERYTHING if self._quorum_rate else self._best_quorum_index()
             self._leader_ticks_left = REPORT_ELECTIONS * self._election_ticks
         elif self._leader_ticks_left:
             self._leader_ticks_left -= node.leader != NOBODY  # the next leader is most likely no better off
         else:
             self._leader_rate = self._quorum_rate = UNLIMITED
+            self._needed_from_index = EVERYTHING
         self._report()
         self._hasten_checkpoint()
         rate = min(self._leader_rate, self._quorum_rate, self._limit_bytes)
@@ -122,17 +127,31 @@ class Backpressure:
         worst = min(rates.values())
         if worst == UNLIMITED:
             return worst
-        for raft_id in rates.keys() - {node.id}:
-            progress = node.progress[raft_id]
-            if progress.is_silent or progress.is_stalled or not self._peers.connected(raft_id):
-                rates[raft_id] = worst
+        storing = self._storing_voters()
+        rates = {each: rate if each in storing else worst for each, rate in rates.items()}
         return joint_committed(configuration.voters, configuration.outgoing, rates)
+
+    def _best_quorum_index(self) -> int:
+        """Who has less is not needed, and would take its whole lag on top of its limit. 0 if all are needed."""
+        node = self._node
+        indexes = {each: node.progress[each].match_index for each in self._storing_voters() - {node.id}}
+        indexes[node.id] = EVERYTHING
+        return joint_committed(node.configuration.voters, node.configuration.outgoing, indexes)
+
+    def _storing_voters(self) -> set[int]:
+        node = self._node
+        others = ((each, node.progress[each]) for each in node.configuration.deciders if each != node.id)
+        return {node.id} | {
+            each
+            for each, progress in others
+            if not (progress.is_silent or progress.is_stalled) and self._peers.connected(each)
+        }
 
     def _report(self) -> None:
         """While there is something to say, and once more."""
         has_news = self._own_rate < UNLIMITED or bool(self._node.leading_term and self.is_limited)
         if has_news or self._has_told:
-            self._tell(_REPORT.pack(self._own_rate, self._quorum_rate))
+            self._tell(_REPORT.pack(self._own_rate, self._quorum_rate, self._needed_from_index))
         self._has_told = has_news
 
     def _hasten_checkpoint(self) -> None:
