@@ -7,13 +7,17 @@ import socket
 import ssl
 import time
 from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
+from weakref import WeakSet
 
+from kazoo.exceptions import KazooException, SASLException, SessionClosedRequireSaslError
 from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialThreadingHandler
 
 from znoded.cli.output import printable
 
-#: For the first TCP connect to an address. It doubles with each timeout there.
+#: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
 CLOSED = "it closes the connection"
 
@@ -26,26 +30,62 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self._context = context
         self._host_count = host_count
         self._timeouts: Counter[tuple[str, int]] = Counter()
+        self._silent_handshakes = 0
+        self._in_handshake: WeakSet[socket.socket] = WeakSet()
         #: The host and port of the latest attempt.
         self.dialled: tuple[str, int] | None = None
         self.answered_s = 0.0
+        #: The server refuses one request for that reason, and closes the connection on those behind it.
+        self.needs_login = False
 
     def create_connection(self, address: tuple[str, int], hostname: str, timeout: float, **_: object) -> socket.socket:
         self.dialled = hostname, address[1]
         share_s = timeout / self._host_count
         try:
-            stream = socket.create_connection(
-                address, min(share_s, FIRST_CONNECT_TIMEOUT_S * 2 ** min(self._timeouts[address], 12))
-            )
+            stream = socket.create_connection(address, _doubled(self._timeouts[address], share_s))
         except TimeoutError:
             self._timeouts[address] += 1
             raise
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self._context:
+            stream.settimeout(self._handshake_s(share_s))
+            try:
+                stream = self._context.wrap_socket(stream, server_hostname=hostname)
+            except TimeoutError:
+                self._silent_handshakes += 1
+                raise
         stream.settimeout(share_s)
-        return self._context.wrap_socket(stream, server_hostname=hostname) if self._context else stream
+        self._in_handshake.add(stream)
+        return stream
+
+    def select(self, readers: list[Any], writers: list[Any], others: list[Any], timeout: float) -> Any:
+        """The kernel accepts connections for a frozen server, so the wait for its first answer is short too."""
+        if len(readers) != 1 or readers[0] not in self._in_handshake:
+            return super().select(readers, writers, others, timeout)
+        self._in_handshake.discard(readers[0])
+        ready = super().select(readers, writers, others, self._handshake_s(timeout))
+        self._silent_handshakes = 0 if ready[0] else self._silent_handshakes + 1
+        return ready
+
+    def _handshake_s(self, most_s: float) -> float:
+        """Timeouts count across the hosts, since a slow leader delays all of them."""
+        return _doubled(self._silent_handshakes, most_s) if self._host_count > 1 else most_s
+
+    def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:
+        """Kazoo logs the error that ends its connection thread, and then raises it. `Problems` has it by then."""
+
+        def work() -> None:
+            with suppress(KazooException):
+                function(*arguments, **options)
+
+        return super().spawn(work)
 
     def async_result(self) -> Any:
         return _Result(self)
+
+
+def _doubled(times: int, most_s: float) -> float:
+    return min(most_s, FIRST_CONNECT_TIMEOUT_S * (1 << min(times, 12)))
 
 
 class _Result(AsyncResult):  # type: ignore[misc]
@@ -61,6 +101,7 @@ class _Result(AsyncResult):  # type: ignore[misc]
 
     def set_exception(self, exception: BaseException) -> None:
         self._shared.answered_s = time.monotonic()
+        self._shared.needs_login |= isinstance(exception, SessionClosedRequireSaslError)
         super().set_exception(exception)
 
     def get(self, block: bool = True, timeout: float | None = None) -> Any:
@@ -88,7 +129,9 @@ class Problems(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         message = record.getMessage().removeprefix("Connection dropped: ").removeprefix("socket connection error: ")
         self.refusals += any(sign in message for sign in ("refused", "Cannot resolve", "CERTIFICATE", "UNKNOWN_CA"))
-        self.has_login_failed |= message.startswith("AUTH_FAILED")
+        error = record.exc_info[1] if record.exc_info else None
+        is_refused = isinstance(error, (SASLException, SessionClosedRequireSaslError))
+        self.has_login_failed |= is_refused or message.startswith("AUTH_FAILED")
         if message.startswith("Cannot resolve") and isinstance(record.args, tuple):
             self.unresolved[str(record.args[0])] = "the name does not resolve"
         elif self._handler.dialled and not message.startswith("Transition"):

@@ -10,9 +10,9 @@ from queue import Empty, Queue
 from typing import Any, NamedTuple
 
 import click
-from kazoo.exceptions import ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
 from kazoo.handlers.threading import KazooTimeoutError
-from kazoo.protocol.states import KazooState
+from kazoo.protocol.states import KazooState, KeeperState
 
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
@@ -83,6 +83,8 @@ class Watcher:
         """Never ends."""
         while True:
             raise_if_terminated()
+            if self._client.client_state == KeeperState.CLOSED:  # as after a failed login: Kazoo has given up
+                raise ConnectionClosedError
             try:
                 stale = {self._stale.get(timeout=SIGNAL_CHECK_S): None}
             except Empty:

@@ -260,6 +260,8 @@ class Connection:
                         message = f"{hosts}: Kerberos authentication failed; {advice} (--kerberos-service)"
                         raise click.ClickException(printable(message)) from error
                     raise failure(hosts, exceptions.AuthFailedError()) from error
+                if isinstance(error, RequestFailed) and handler.needs_login:
+                    raise failure(error.path, exceptions.SessionClosedRequireSaslError()) from error
                 if isinstance(error, RequestFailed):
                     raise self._with_cause(client, addresses, problems, error) from error.error
                 raise
