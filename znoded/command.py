@@ -77,6 +77,9 @@ def main(arguments: list[str] | None = None) -> int:
 
     A subcommand returns its exit status, or None for 0. It fails with one line and status 1 by `click.ClickException`.
     """
+    for name in ("stdout", "stderr"):
+        if getattr(sys, name) is None:  # the caller closed it, as with `>&-`
+            setattr(sys, name, io.TextIOWrapper(io.FileIO(os.devnull, "w")))
     if isinstance(sys.stdout, io.TextIOWrapper):  # a name may have characters that the terminal's encoding lacks
         sys.stdout.reconfigure(errors="backslashreplace")
     register_shells()

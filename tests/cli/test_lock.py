@@ -1,8 +1,8 @@
-"""`znoded lock` as a process among others: signals, terminals, and what a command leaves behind."""
+"""`znoded lock` when its processes or its servers fail. test_lock_like_flock.py has it in scripts."""
 
 import os
 import signal
-import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,16 +10,18 @@ import pytest
 from tests.cli.lock_command import (
     STUBBORN,
     SUCCESSOR,
-    ZNODED,
     LockCommand,
     LockFixtures,
-    environment,
     finish,
     start_holder,
 )
 from tests.cli.running import Znoded
+from tests.recipes.proxy import Proxy
 from tests.server_process import ServerProcess
-from tests.support.waiting import wait_for_text, wait_until
+from tests.support.waiting import wait_until
+
+#: Runs the Python command line that follows, so that Kazoo tries the hosts in their order.
+IN_ORDER = "import random, sys; random.shuffle = len; code = sys.argv[3]; del sys.argv[1:4]; exec(code)"
 
 
 @pytest.fixture(scope="module")
@@ -46,68 +48,53 @@ class TestLock(LockCommand):
         wait_until(lambda: len(client.get_children(path)) == 6)
         for process in (waiter, holder):
             process.terminate()
-            assert finish(process)[:2] == (128 + signal.SIGTERM, "")
+            assert finish(process)[:2] == (-signal.SIGTERM, "")
         assert not client.get_children(path)
 
-    def test_the_command_inherits_what_it_would_from_the_caller(self, start, tmp_path):
-        caller = ["sh", "-c", 'trap "" HUP; unset LANG LC_ALL LC_CTYPE; exec 5<&0; exec "$@"', "-"]
-        show = ["sh", "-c", "grep -E 'Sig(Ign|Blk)' /proc/self/status; ls /proc/self/fd; echo $LC_CTYPE"]
-        direct = subprocess.run([*caller, *show], input="", capture_output=True, text=True, check=True)
-        assert finish(start(show, prefix=caller)) == (0, direct.stdout, "")
+    def test_a_waiter_that_is_killed_leaves_the_queue(self, start, client, path):
+        with client.Lock(path):
+            waiter = start("echo ran")
+            wait_until(lambda: len(client.get_children(path)) == 4)
+            waiter.kill()
+            assert finish(waiter) == (-signal.SIGKILL, "", "")
+            assert len(client.get_children(path)) == 1
 
-    @pytest.mark.slow
-    def test_what_a_command_leaves_behind_is_gone_before_the_release(self, start):
-        holder = start(STUBBORN.replace("wait", "exit 5"))
-        holder.stdout.readline()
-        assert finish(start(SUCCESSOR))[0] == 0
-        assert finish(holder)[0] == 5
+    @pytest.mark.parametrize("fault", ["deleted", "cut"])
+    def test_background_processes_end_with_the_lease(self, start, hosts, client, path, tmp_path, fault):
+        script = STUBBORN.replace("wait", "exit 5")
+        with Proxy(int(hosts.rpartition(":")[2])) as proxy, (tmp_path / "errors").open("w") as errors:
 
-    def test_the_kernel_kills_the_process_group_when_both_processes_are_killed(self, start):
-        holder = start("trap '' TERM HUP; sleep 600 & echo $PPID; wait")
-        watchdog = int(holder.stdout.readline())
-        holder.send_signal(signal.SIGSTOP)
-        os.kill(watchdog, signal.SIGKILL)
-        holder.kill()
-        assert finish(holder)[0] == -signal.SIGKILL
+            def detached():
+                holder = start(script, hosts=proxy.address, timeout_s=4 if fault == "cut" else 40, stderr=errors)
+                return holder.wait() == 5
 
-    def test_a_terminal_and_job_control_keep_working(self, hosts, path, tmp_path):
-        (tmp_path / "job").write_text(
-            "trap 'echo int >>log' INT; echo $$ >pid; echo ready >>log\n"
-            'until read line </dev/tty; do :; done; echo "$line" >>log; exit 9\n'
-        )
-        log = tmp_path / "log"
-        log.touch()
-        script = '"$@"; echo stopped >>log; fg; echo "status $?" >>log'
-        shell = [
-            "setsid",
-            "--ctty",
-            "bash",
-            "-mc",
-            script,
-            "-",
-            *ZNODED,
-            "lock",
-            path,
-            "--timeout=40",
-            "--",
-            "sh",
-            "job",
-        ]
-        keyboard, terminal = os.openpty()
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-        with subprocess.Popen(shell, cwd=tmp_path, env=environment(hosts), **streams) as process:
-            try:
-                wait_for_text(log, "ready")
-                stat = Path(f"/proc/{(tmp_path / 'pid').read_text().strip()}/stat")
-                for keys, line in ((b"\x03", "int"), (b"\x1a", "stopped"), (b"typed\n", "status")):
-                    wait_until(lambda: stat.read_text().split()[2] == "S")
-                    os.write(keyboard, keys)
-                    wait_for_text(log, line)
-            finally:
-                os.close(keyboard)
-                os.close(terminal)
-                process.kill()
-        assert log.read_text() == "ready\nint\nstopped\ntyped\nstatus 9\n"
+            wait_until(detached)
+            if fault == "cut":
+                proxy.cut()
+            else:
+                client.delete(f"{path}/{min(client.get_children(path))}")
+            assert finish(start(SUCCESSOR))[0] == 0
+            wait_until(lambda: "the command was stopped" in (tmp_path / "errors").read_text())
+
+    @pytest.mark.parametrize("victims", [["holder"], ["holder", "watchdog"], ["caller", "holder", "watchdog"]], ids=str)
+    def test_the_command_ends_when_its_supervisors_are_killed(self, start, victims):
+        """When all are killed, only the kernel is left to kill the command's process group."""
+        process = start("trap '' HUP; sleep 600 & echo $PPID; wait")
+        watchdog = int(process.stdout.readline())
+        holder = int(Path(f"/proc/{watchdog}/stat").read_text().rpartition(")")[2].split()[1])
+        pids = {"caller": process.pid, "holder": holder, "watchdog": watchdog}
+        for name in victims:
+            os.kill(pids[name], signal.SIGSTOP)
+        for name in reversed(victims):
+            os.kill(pids[name], signal.SIGKILL)
+        assert finish(process)[0] == (-signal.SIGKILL if "caller" in victims else 76)
+
+    def test_a_short_wait_passes_over_a_frozen_server(self, start, hosts):
+        with Proxy(int(hosts.rpartition(":")[2])) as frozen:
+            frozen.stall()
+            addresses = ",".join([frozen.address, hosts])
+            in_order = [sys.executable, "-c", IN_ORDER]
+            assert finish(start("echo ran", "--wait=0.01", hosts=addresses, prefix=in_order)) == (0, "ran\n", "")
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""A command that runs only while a lease is certain: the side of `znoded lock` that talks to the watchdog."""
+"""A command that runs only while a lease is certain: the side of the holder that talks to the watchdog. Linux only."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import subprocess
 import sys
 import threading
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 
-from znoded.cli import watchdog
+from znoded.cli import holder_process, watchdog
 from znoded.recipes import Lease
 from znoded.recipes.lease import CONFIRMATIONS
+
+assert sys.platform == "linux"
 
 #: The shares of the session timeout that are left at SIGTERM and at SIGKILL. A follower of ZooKeeper that is cut off
 #: may not have reported the last confirmation to its leader, so SIGKILL must be in time for the one before.
@@ -31,32 +33,36 @@ class CommandStopped(Exception):
 
 
 class LeasedCommand:
-    """`run` is called once; `send_signal` and `kill` may be called by any thread."""
+    """`run` is called once, in a process without other children. The other methods may be called by any thread."""
 
-    def __init__(self, command: Sequence[str]) -> None:
+    def __init__(self, command: Sequence[str], caller: holder_process.Caller) -> None:
         self._command = command
+        self._caller = caller
         self._mutex = threading.Lock()
         self._orders: int | None = None
         self._watchdog: subprocess.Popen[bytes] | None = None
-        self._spared: set[int] = set()
         self._reason: str | None = None
         #: The signal that came before the start, which is then given up.
         self.early_signal = 0
+        self.has_stopped_daemon = False
 
     def run(self, lease: Lease) -> int:
         """The exit status as a shell reports it. Raises CommandStopped. Either way, all its processes are gone."""
-        with ExitStack() as stack:
-            with self._mutex:
-                if self.early_signal:
-                    return watchdog.SIGNALLED + self.early_signal
-                if self._reason:
-                    raise CommandStopped(self._reason)
-                report = self._start(lease.token, stack)
-            stack.callback(self.kill, NO_WATCHDOG)
-            outcome = self._renew_until_reported(lease, report)
-        if outcome.isdigit():
-            return int(outcome)
-        raise CommandStopped(CUT_OFF if outcome else self._reason)
+        with self._mutex:
+            if self.early_signal:
+                return watchdog.SIGNALLED + self.early_signal
+            if self._reason:
+                raise CommandStopped(self._reason)
+            reports = self._start(lease.token)
+        try:
+            self._caller.step_aside()
+            report = self._renew_until_over(lease, reports)
+        finally:
+            self.kill(NO_WATCHDOG)
+        if not report or report[0] == watchdog.Report.STOPPED:
+            raise CommandStopped(CUT_OFF if report else self._reason)
+        self.has_stopped_daemon = report[0] == watchdog.Report.STOPPED_DAEMON
+        return report[1]
 
     def send_signal(self, number: int, is_from_terminal: bool) -> None:
         """Pass a signal on to the command."""
@@ -66,41 +72,45 @@ class LeasedCommand:
             elif number != signal.SIGWINCH:
                 self.early_signal = number
 
+    def stop(self) -> None:
+        """Have the watchdog terminate the command, or give up the start."""
+        with self._mutex:
+            self.early_signal = self.early_signal or signal.SIGTERM
+            self._close_orders()
+
     def kill(self, reason: str) -> None:
         """Kill the watchdog and the command, and return when they are gone."""
         with self._mutex:
             self._reason = self._reason or reason
-            if self._watchdog and self._orders is not None:
+            if self._watchdog:
                 self._watchdog.kill()  # at once, and with it the command's process group
-                watchdog.kill_descendants(self._spared)
+                watchdog.kill_descendants()
                 self._watchdog.wait()
-                os.close(self._orders)
-                self._orders = None
+                self._close_orders()
 
-    def _start(self, token: int, stack: ExitStack) -> int:
+    def _start(self, token: int) -> int:
         """Returns the pipe on which the watchdog reports."""
-        self._spared = set(watchdog.descendants())  # those of a shell that became this process by `exec`
         watchdog.restore_locale()
         watchdog.adopt_orphans(True)
-        stack.callback(watchdog.adopt_orphans, False)
-        stack.callback(signal.signal, signal.SIGCHLD, signal.signal(signal.SIGCHLD, signal.SIG_DFL))
-        (their_orders, orders), (report, their_report) = os.pipe(), os.pipe()
-        stack.callback(os.close, report)
+        (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
         os.set_blocking(orders, False)
-        theirs = their_orders, their_report
-        for pipe in theirs:
-            os.set_inheritable(pipe, True)
-        arguments = [sys.executable, "-I", "-S", watchdog.__file__, *map(str, (*theirs, _group())), *self._command]
-        environment = {**os.environ, "ZNODED_TOKEN": str(token)}
-        self._watchdog = subprocess.Popen(arguments, env=environment, close_fds=False, process_group=0)
+        theirs = their_orders, their_reports
+        numbers = *theirs, _group(), sum(1 << each for each in self._caller.blocked)
+        self._watchdog = subprocess.Popen(
+            [sys.executable, "-I", "-S", watchdog.__file__, *map(str, numbers), *self._command],
+            env={**os.environ, "ZNODED_TOKEN": str(token)},
+            pass_fds=(*self._caller.descriptors, *theirs),
+            process_group=0,
+        )
         self._orders = orders
         for pipe in theirs:
             os.close(pipe)
-        return report
+        return reports
 
-    def _renew_until_reported(self, lease: Lease, report: int) -> bytes:
+    def _renew_until_over(self, lease: Lease, reports: int) -> bytes:
+        """The watchdog's last report; empty if it was killed."""
         poll = select.poll()
-        poll.register(report, select.POLLIN)
+        poll.register(reports, select.POLLIN)
         kill_s = None
         while True:
             now_s = watchdog.now_s()
@@ -112,7 +122,15 @@ class LeasedCommand:
                 with self._mutex:
                     self._order(0, False, term_s, kill_s)
             if poll.poll(1000 * timeout_s / RENEWALS):
-                return os.read(report, select.PIPE_BUF)
+                report = os.read(reports, 2)
+                if not report or report[0] != watchdog.Report.IN_BACKGROUND:
+                    return report
+                self._caller.detach(report[1])
+
+    def _close_orders(self) -> None:
+        if self._orders is not None:
+            os.close(self._orders)
+            self._orders = None
 
     def _order(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
         if self._orders is not None:

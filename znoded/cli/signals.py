@@ -15,8 +15,8 @@ _received: list[int] = []
 
 @contextmanager
 def interrupted_by_sigterm() -> Iterator[None]:
-    """Within the block, SIGTERM raises KeyboardInterrupt."""
-    if threading.current_thread() is not threading.main_thread():
+    """Within the block, SIGTERM raises KeyboardInterrupt, unless the caller had it ignored."""
+    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) == signal.SIG_IGN:
         yield
         return
     before = signal.signal(signal.SIGTERM, _interrupt)

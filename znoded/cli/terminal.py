@@ -42,6 +42,9 @@ class _Output:
 def outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal]:
     """Within the block output never fails, and SIGHUP raises KeyboardInterrupt unless `must_go_on`."""
     terminal = Terminal(existed=False)
+    if sys.platform == "win32":  # it has no SIGHUP
+        yield terminal
+        return
     with suppress(OSError), open(os.ctermid(), "rb"):
         terminal.existed = True
 

@@ -1,8 +1,8 @@
 """Runs one command, and kills it with all its descendants by a deadline. Linux only.
 
-`znoded lock` starts this file as a process of its own, the watchdog, so that the deadline holds when `znoded lock` is
-killed or stopped. It therefore imports only the standard library. The watchdog reads orders from one pipe and writes
-the command's exit status to another. As a subreaper it inherits every orphan, so no descendant leaves its sight.
+The holder starts this file as a process of its own, the watchdog, so that the deadline holds when the holder is killed
+or stopped. It therefore imports only the standard library. The watchdog reads orders from one pipe and writes reports
+to another. As a subreaper it inherits every orphan, so no descendant leaves its sight.
 """
 
 from __future__ import annotations
@@ -19,12 +19,17 @@ import time
 from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress
-from typing import NoReturn
+from enum import IntEnum
+from typing import NamedTuple, NoReturn
+
+assert sys.platform == "linux"
 
 #: A signal to pass on and whether the terminal sent it; or 0, and the times for SIGTERM and SIGKILL.
 ORDER = struct.Struct("=B?dd")
-#: From SIGTERM to SIGKILL, for what a command leaves behind and when `znoded lock` is gone.
+#: From SIGTERM to SIGKILL, for a daemon and when `znoded lock` is gone.
 KILL_AFTER_S = 2.0
+#: How long the caller waits for the processes that outlive the command, such as a filter of its output.
+LINGER_S = 1.0
 #: A timeout does not count the time for which the machine is suspended, so the clock is read this often.
 CLOCK_POLL_S = 0.25
 NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128
@@ -34,6 +39,27 @@ COMMAND_SIGNALS = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGWIN
 
 _PR_SET_CHILD_SUBREAPER = 36
 _KILL_POLL_S = 0.005
+
+
+class Report(IntEnum):
+    """The first byte of a report. The second is the command's exit status."""
+
+    #: The command has exited, and its background processes go on. Another report follows.
+    IN_BACKGROUND = 0
+    ENDED = 1
+    #: As ENDED, but a daemon had to be stopped.
+    STOPPED_DAEMON = 2
+    #: The deadline came, or the orders ended.
+    STOPPED = 3
+
+
+class Process(NamedTuple):
+    """From /proc/PID/stat."""
+
+    parent: int
+    group: int
+    session: int
+    is_zombie: bool
 
 
 def now_s() -> float:
@@ -57,17 +83,62 @@ def restore_locale() -> None:
         os.environb[b"LC_CTYPE"] = given[b"LC_CTYPE"]
 
 
-def descendants(spared: Collection[int] = ()) -> dict[int, int]:
-    """The id and process group of each descendant, parents first. Not the `spared` ones and their descendants."""
-    children = defaultdict(list)
+def reserve_standard_descriptors() -> None:
+    """Keep new files from the numbers 0 to 2. Those that the caller closed are closed again by `exec`."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        pass
+    os.close(descriptor)
+
+
+def inherited_descriptors() -> list[int]:
+    """Those that `exec` passes on."""
+    found = []
+    for descriptor in map(int, os.listdir("/proc/self/fd")):
+        with suppress(OSError):  # that of the listing itself
+            if os.get_inheritable(descriptor):
+                found.append(descriptor)
+    return found
+
+
+def let_go_of(descriptors: Collection[int]) -> None:
+    """Close the files, but keep their numbers in use."""
+    with open(os.devnull, "r+b") as nothing:
+        for descriptor in descriptors:
+            os.dup2(nothing.fileno(), descriptor, inheritable=False)
+
+
+def descendants(spared: Collection[int] = ()) -> dict[int, Process]:
+    """Each descendant by its id, parents first. Not the `spared` ones and their descendants."""
+    children: defaultdict[int, dict[int, Process]] = defaultdict(dict)
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-        with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as stat:
-            _, parent, group, *_ = stat.read().rpartition(b")")[2].split()
-            children[int(parent)].append((pid, int(group)))
-    found = [(os.getpid(), 0)]
+        if pid not in spared and (process := _process(pid)):
+            children[process.parent][pid] = process
+    found = list(children.pop(os.getpid(), {}).items())
     for pid, _ in found:
-        found += (child for child in children.pop(pid, ()) if child[0] not in spared)
-    return dict(found[1:])
+        found += children.pop(pid, {}).items()
+    return dict(found)
+
+
+def _process(pid: int) -> Process | None:
+    with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as stat:
+        state, parent, group, session, *_ = stat.read().rpartition(b")")[2].split()
+        return Process(int(parent), int(group), int(session), state == b"Z")
+    return None
+
+
+def _is_background_child(pid: int) -> bool:
+    """Any child but a daemon, such as gpg-agent, which has left the session and has no standard output.
+
+    A zombie counts until it is collected, so that the children that it leaves are not missed.
+    """
+    process = _process(pid)
+    if process is None or process.parent != os.getpid():
+        return False
+    if process.session == os.getsid(0) or process.is_zombie:
+        return True
+    with suppress(OSError):
+        return os.readlink(f"/proc/{pid}/fd/1") != os.devnull
+    return False
 
 
 def kill_descendants(spared: Collection[int] = ()) -> None:
@@ -89,11 +160,13 @@ def _send(target: int, number: int) -> None:
 
 
 class _Watchdog:
-    """`group` is the process group for the command; 0 gives it one of its own."""
+    """`group` is the process group for the command; 0 gives it one of its own. `blocked` is its signal mask."""
 
-    def __init__(self, orders: int, group: int, command: list[str]) -> None:
+    def __init__(self, orders: int, reports: int, group: int, blocked: list[int], command: list[str]) -> None:
         self._orders: int | None = orders
+        self._reports = reports
         self._group = group
+        self._blocked = blocked
         self._command = command
         self._pid = 0
         self._status: int | None = None
@@ -103,29 +176,47 @@ class _Watchdog:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.pthread_sigmask(signal.SIG_SETMASK, signal.valid_signals() - {signal.SIGCHLD})
 
-    def run(self) -> int | None:
-        """The command's exit status; None if it was stopped. Returns when no descendant is left."""
-        while self._is_wanted() and now_s() >= self._term_s:
+    def run(self) -> None:
+        """Run the command, and report how it ended when no descendant is left."""
+        while self._orders is not None and self._status is None and now_s() >= self._term_s:
             self._wait(math.inf)
-        if not self._is_wanted():
-            return self._status
+        if self._orders is None or self._status is not None:
+            self._report(Report.STOPPED if self._status is None else Report.ENDED)
+            return
         self._start()
-        while self._is_wanted() and now_s() < self._term_s:
-            self._wait(self._term_s)
-            self._reap()
-        status = self._status
-        kill_s = self._kill_s if self._is_wanted() else min(self._kill_s, now_s() + KILL_AFTER_S)
+        outcome = self._supervise()
         if self._reap():
+            is_cut_off = outcome is Report.STOPPED and self._orders is not None
+            kill_s = self._kill_s if is_cut_off else min(self._kill_s, now_s() + KILL_AFTER_S)
             for pid in descendants():
                 _send(pid, signal.SIGTERM)
             while self._reap() and now_s() < kill_s:
                 self._wait(kill_s)
             os.close(self._tripwire)
             kill_descendants()
-        return status
+        self._report(outcome)
 
-    def _is_wanted(self) -> bool:
-        return self._orders is not None and self._status is None
+    def _supervise(self) -> Report:
+        """Wait until the command and its background processes have ended, or must be stopped."""
+        linger_s = math.inf
+        background: list[int] = []
+        while self._reap():
+            if self._orders is None or now_s() >= self._term_s:
+                return Report.STOPPED
+            if self._status is not None:
+                linger_s = min(linger_s, now_s() + LINGER_S)
+            if now_s() >= linger_s and not any(map(_is_background_child, background)):
+                is_reported = bool(background)
+                if not (background := list(filter(_is_background_child, descendants()))):
+                    return Report.STOPPED_DAEMON
+                if not is_reported:
+                    self._report(Report.IN_BACKGROUND)
+            self._wait(self._term_s)
+        return Report.ENDED
+
+    def _report(self, report: Report) -> None:
+        with suppress(BrokenPipeError):
+            os.write(self._reports, bytes((report, self._status or 0)))
 
     def _start(self) -> None:
         # When one end of this pipe closes, as when the watchdog is killed, the kernel kills the other end's owner.
@@ -133,9 +224,10 @@ class _Watchdog:
         self._tripwire = ends[1]
         self._pid = os.fork()
         if not self._pid:
-            _execute(self._command, self._group, ends)
+            _execute(self._command, self._group, self._blocked, ends)
         with suppress(OSError):  # whichever of the two comes first
             os.setpgid(self._pid, self._group)
+        let_go_of(inherited_descriptors())
 
     def _wait(self, until_s: float) -> None:
         """Until then, or until a child exits or orders come. Carries out all orders that have come."""
@@ -166,8 +258,8 @@ class _Watchdog:
         elif not self._group:
             _send(-self._pid, number)
         else:
-            for pid, group in descendants().items():
-                if pid == self._pid or group == self._group:
+            for pid, process in descendants().items():
+                if pid == self._pid or process.group == self._group:
                     _send(pid, number)
 
     def _reap(self) -> bool:
@@ -181,7 +273,7 @@ class _Watchdog:
         return False
 
 
-def _execute(command: list[str], group: int, tripwire: tuple[int, int]) -> NoReturn:
+def _execute(command: list[str], group: int, blocked: list[int], tripwire: tuple[int, int]) -> NoReturn:
     """In the child: become the command, or exit as a shell does."""
     status = NOT_EXECUTABLE
     try:
@@ -193,7 +285,7 @@ def _execute(command: list[str], group: int, tripwire: tuple[int, int]) -> NoRet
         for number in signal.valid_signals():  # Python's own settings; what the caller ignores stays ignored
             if callable(signal.getsignal(number)) or number in (signal.SIGPIPE, signal.SIGXFSZ):
                 signal.signal(number, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         libc = ctypes.CDLL(None, use_errno=True)  # unlike Python's, its execvp gives a script without `#!` to sh
         arguments = (ctypes.c_char_p * (len(command) + 1))(*map(os.fsencode, command))
         libc.execvp(arguments[0], arguments)
@@ -207,16 +299,17 @@ def _execute(command: list[str], group: int, tripwire: tuple[int, int]) -> NoRet
         os._exit(status)
 
 
-def _main(orders: int, report: int, group: int, command: list[str]) -> None:
-    for pipe in (orders, report):
+def _main(arguments: list[str]) -> None:
+    orders, reports, group, mask = map(int, arguments[:4])
+    for pipe in (orders, reports):
         os.set_inheritable(pipe, False)
     os.set_blocking(orders, False)
+    reserve_standard_descriptors()
     adopt_orphans(True)
     restore_locale()
-    status = _Watchdog(orders, group, command).run()
-    with suppress(BrokenPipeError):
-        os.write(report, b"-" if status is None else b"%d" % status)
+    blocked = [number for number in range(1, signal.NSIG) if mask >> number & 1]
+    _Watchdog(orders, reports, group, blocked, arguments[4:]).run()
 
 
 if __name__ == "__main__":
-    _main(int(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
+    _main(sys.argv[1:])
