@@ -114,14 +114,15 @@ def test_checks_of_many_at_once_let_no_older_one_in_behind_a_newer_one(guard: Fe
     def work(seed: int) -> None:
         chance = random.Random(seed)
         with closing(database.connect()) as connection:
-            for _ in range(20):
-                token = chance.randrange(1, 100)
+            for turn in range(20):
+                token = turn + chance.randrange(3)
                 try:
                     guard.check(connection, "account", token)
                 except StaleToken:
                     connection.rollback()
                 else:
                     accepted.append(token)  # while nobody else is let in
+                    execute(connection, f"UPDATE account SET balance = {balance(connection) + 1}")
                     connection.commit()
 
     threads = [threading.Thread(target=work, args=(seed,)) for seed in range(4)]
@@ -131,6 +132,8 @@ def test_checks_of_many_at_once_let_no_older_one_in_behind_a_newer_one(guard: Fe
         thread.join()
     assert accepted
     assert accepted == sorted(accepted)
+    with closing(database.connect()) as connection:
+        assert balance(connection) == len(accepted), "one who had waited read from a snapshot of before"
 
 
 def test_the_table_may_have_another_name(database: Database, connection: Any) -> None:
