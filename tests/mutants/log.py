@@ -51,7 +51,7 @@ MUTANTS = [
         "        self.sync_directory(os.path.dirname(path))\n",
         "",
     ),
-    Mutant("directory-sync-does-nothing", "files.py", "os.fsync(descriptor)", "pass"),
+    Mutant("directory-sync-does-nothing", "files.py", "                fsync(descriptor)", "                pass"),
     Mutant("file-sync-does-nothing", "files.py", 'if _if_supported(os, "fdatasync", descriptor) is None:', "if False:"),
     Mutant("synced-write-is-not-synced", "files.py", "offset, flag)", "offset)"),
     Mutant(

@@ -33,6 +33,21 @@ def test_the_limit_of_open_files(
     assert made == ([] if raised_to is None else [(raised_to, raised_to)])
 
 
+@pytest.mark.parametrize(("most", "files"), [(245_760, 122_880), (10_240, 10_240), (0, 256)])
+def test_a_system_that_allows_less_than_its_hard_limit(monkeypatch: pytest.MonkeyPatch, most: int, files: int) -> None:
+    limits = [(256, INFINITE)]
+
+    def set_limits(_which: int, asked: tuple[int, int]) -> None:
+        if asked[0] > most:
+            raise ValueError("current limit exceeds maximum limit")
+        limits.append(asked)
+
+    monkeypatch.setattr(resource, "getrlimit", lambda which: limits[-1])
+    monkeypatch.setattr(resource, "setrlimit", set_limits)
+    assert room_for_connections() == files - RESERVED
+    assert limits[-1][0] == files
+
+
 @pytest.mark.skipif(not os.path.exists("/proc/self/status"), reason="only Linux tells the size of the table")
 def test_the_table_of_open_files_is_large_from_the_start() -> None:
     before = len(os.listdir("/proc/self/fd"))

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from shutil import copyfileobj
 from typing import BinaryIO, NamedTuple, Protocol
 
+from znoded.platforms import fsync
 from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, Files
 
 _TIME = "%Y%m%dT%H%M%SZ"
@@ -96,7 +97,7 @@ class DirectoryStore:
             with open(partial, "wb", opener=lambda path, flags: os.open(path, flags, FILE_MODE)) as file:
                 copyfileobj(content, file)
                 file.flush()
-                os.fsync(file.fileno())
+                fsync(file.fileno())
             os.replace(partial, self.place_of(name))
         finally:
             self.delete(name + _PARTIAL)

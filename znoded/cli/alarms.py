@@ -13,6 +13,7 @@ from znoded.cli.backup_verify import read_backup
 from znoded.cli.output import counted, json_option, print_json, print_line, print_table, time_text
 from znoded.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import read_stopped
+from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
 from znoded.zab_raft.errors import StorageError
@@ -68,6 +69,7 @@ def compare(first: str, second: str, identity: str | None, s3_endpoint: str | No
     Each is a backup, or a data directory that is not in use, such as DATA/diverged/first. Znodes that were written
     between the two states are left out, and no data is shown.
     """
+    require_posix("znoded alarms compare")
     states = [_read(BackupSource(place, identity, s3_endpoint)) for place in (first, second)]
     count = 0
     for line in differences(*states):

@@ -18,6 +18,7 @@ from znoded.cli.backup_source import BackupSource, source_options
 from znoded.cli.backup_verify import verify_backup
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.platforms import IS_POSIX, fsync, require_posix
 from znoded.zab_raft.replica.archive import ArchiveDamaged, ArchiveReader, Header
 from znoded.zab_raft.storage.files import Files
 
@@ -38,6 +39,7 @@ def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | Non
     With --verify, FILE is anything that `znoded restore` reads an archive from, and no server is asked.
     """
     if verify:
+        require_posix("znoded backup --verify")
         verify_backup(BackupSource(file, identity, s3_endpoint))
         return
     if identity or s3_endpoint or file.startswith(S3):
@@ -101,9 +103,10 @@ def _output(path: str) -> Iterator[BinaryIO]:
             with open(descriptor, "wb") as file:
                 yield file
                 file.flush()
-                os.fsync(descriptor)
+                fsync(descriptor)
             os.replace(temporary, os.path.join(folder, name))
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(temporary)
-        Files().sync_directory(folder)
+        if IS_POSIX:  # Windows cannot open a directory
+            Files().sync_directory(folder)

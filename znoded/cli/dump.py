@@ -20,6 +20,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.tree_reader import TreeReader, Walk, Znode, reader_options
 from znoded.cli.zk_client import RequestFailed, path_argument
 from znoded.jute.stat import Stat
+from znoded.platforms import fsync
 
 
 @click.command()
@@ -82,7 +83,7 @@ def _opened(output: str) -> Iterator[TextIO]:
             with open(descriptor, "w") as file:
                 yield file
                 file.flush()
-                os.fsync(descriptor)
+                fsync(descriptor)
             os.replace(partial, target)
         finally:
             with suppress(FileNotFoundError):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import itertools
 import os
 import socket
@@ -24,6 +23,7 @@ from znoded.config.loading import read_toml
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
+from znoded.platforms import lock_file
 from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import HOST, free_port
 from znoded.testing.process import Process
@@ -122,7 +122,7 @@ def _locked(directory: Path) -> Iterator[None]:
     descriptor = os.open(directory, os.O_RDONLY)
     try:
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_file(descriptor)
         except BlockingIOError:
             advice = "stop it, or give this one another --data-dir, --client and --admin"
             raise click.ClickException(f"a cluster is already running in {directory}: {advice}") from None

@@ -14,6 +14,7 @@ import click
 from znoded.cli.admin_client import AdminClient, AdminError, admin_options
 from znoded.cli.seconds import Seconds
 from znoded.migrate.checks import CHECKS, RETIRE_OLD_SERVERS, lines_of
+from znoded.platforms import require_linux
 
 #: A step may walk a large tree, or wait for a lock-delay.
 STEP_TIMEOUT_S = 300.0
@@ -136,6 +137,7 @@ def run(
 
     After a crash or an error, the same command goes on where it was.
     """
+    require_linux("znoded migrate run")  # it finds processes in /proc
     from znoded.cli.migrate_commands import Options  # these load the server, which the other commands do not need
     from znoded.cli.migrate_start import Choices, run_migration
 

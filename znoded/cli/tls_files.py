@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 import ssl
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from pathlib import Path
 
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 from cryptography.x509 import Certificate
@@ -51,25 +53,25 @@ def _load_identity(context: ssl.SSLContext, certificate: str, key: str | None, p
 
     def load(password: str) -> None:
         try:
-            context.load_cert_chain(chain_path, key_path, password)
+            with _as_file(chain) as chain_path, _as_file(private) as key_path:
+                context.load_cert_chain(chain_path, key_path, password)
         except ssl.SSLError as error:
             raise ValueError(error.reason) from error
 
-    with _as_file(chain) as chain_path, _as_file(private) as key_path:
-        try:
-            with_password(load, password)
-        except ValueError as error:
-            if b"-----BEGIN CERTIFICATE" not in chain:
-                cause = f"{certificate} has no certificate as PEM, and is not a PKCS12 or JKS store"
-            elif b"PRIVATE KEY-----" not in private:
-                cause = f"{key or certificate} has no private key as PEM"
-            elif "MISMATCH" in str(error):
-                cause = f"the key in {key or certificate} does not belong to {certificate}"
-            elif b"ENCRYPTED" in private:
-                cause = f"the key in {key or certificate} is encrypted, and its password is missing or wrong"
-            else:
-                cause = f"{certificate} or the key in {key or certificate} is cut short, damaged or too weak"
-            raise TlsFilesError(cause) from error
+    try:
+        with_password(load, password)
+    except ValueError as error:
+        if b"-----BEGIN CERTIFICATE" not in chain:
+            cause = f"{certificate} has no certificate as PEM, and is not a PKCS12 or JKS store"
+        elif b"PRIVATE KEY-----" not in private:
+            cause = f"{key or certificate} has no private key as PEM"
+        elif "MISMATCH" in str(error):
+            cause = f"the key in {key or certificate} does not belong to {certificate}"
+        elif b"ENCRYPTED" in private:
+            cause = f"the key in {key or certificate} is encrypted, and its password is missing or wrong"
+        else:
+            cause = f"{certificate} or the key in {key or certificate} is cut short, damaged or too weak"
+        raise TlsFilesError(cause) from error
 
 
 def _read(path: str) -> bytes:
@@ -86,8 +88,17 @@ def _pem(certificates: Iterable[Certificate]) -> bytes:
 
 @contextmanager
 def _as_file(content: bytes) -> Iterator[str]:
-    """`ssl` loads keys only from a path. The file has no name, so nothing stays behind."""
-    with tempfile.TemporaryFile() as file:
-        file.write(content)
-        file.seek(0)
-        yield f"/dev/fd/{file.fileno()}"
+    """`ssl` loads keys only from a path. With /dev/fd the file has no name, so nothing stays behind.
+
+    It is good for one read: on macOS, opening it does not go back to its start.
+    """
+    if os.path.isdir("/dev/fd"):
+        with tempfile.TemporaryFile() as file:
+            file.write(content)
+            file.seek(0)
+            yield f"/dev/fd/{file.fileno()}"
+    else:
+        with tempfile.TemporaryDirectory(prefix="znoded-") as directory:
+            path = Path(directory, "content.pem")
+            path.write_bytes(content)
+            yield str(path)

@@ -16,6 +16,7 @@ from contextlib import suppress
 import javaproperties
 
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.platforms import fsync
 
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")
@@ -99,7 +100,7 @@ def _replace(path: str, text: str, like: str, encoding: str = "latin-1") -> None
             os.fchmod(descriptor, stat.S_IMODE(os.stat(like).st_mode))
             file.write(text)
             file.flush()
-            os.fsync(descriptor)
+            fsync(descriptor)
         os.replace(temporary, path)
     finally:
         with suppress(FileNotFoundError):

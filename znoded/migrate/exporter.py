@@ -12,6 +12,7 @@ from pathlib import Path
 
 from znoded.migrate.data_dir import FOLDER
 from znoded.migrate.errors import MigrationError, shown
+from znoded.platforms import fsync
 from znoded.tree.create import CONTAINER
 from znoded.tree.lock_delay import ROOT as LOCK_DELAY
 from znoded.tree.sessions import Session, split_id
@@ -63,7 +64,7 @@ def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:
         with unfinished.open("wb") as file:
             file.writelines(snapshot)
             file.flush()
-            os.fsync(file.fileno())
+            fsync(file.fileno())
         unfinished.rename(path)
         for directory in (folder, folder.parent, folder.absolute().parent.parent):
             files.sync_directory(str(directory))

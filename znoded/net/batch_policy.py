@@ -8,6 +8,7 @@ milliseconds later. So it is for crowds only.
 from __future__ import annotations
 
 import os
+import sys
 from contextlib import suppress
 
 
@@ -25,13 +26,11 @@ class BatchPolicy:
 
     def switch(self, on: bool) -> None:
         """To SCHED_BATCH, or back to the ordinary policy."""
+        if sys.platform != "linux":
+            return
         with suppress(AttributeError, OSError):
-            if os.sched_getscheduler(0) == _policy(self.is_on):
-                os.sched_setscheduler(0, _policy(on), os.sched_param(0))
+            if os.sched_getscheduler(0) == (os.SCHED_BATCH if self.is_on else os.SCHED_OTHER):
+                os.sched_setscheduler(0, os.SCHED_BATCH if on else os.SCHED_OTHER, os.sched_param(0))
                 self.is_on = on
             else:
                 self.is_on = False  # a SCHED_BATCH that is found later is somebody else's
-
-
-def _policy(is_batch: bool) -> int:
-    return os.SCHED_BATCH if is_batch else os.SCHED_OTHER

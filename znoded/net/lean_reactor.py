@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import select
+import sys
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
 from twisted.internet.epollreactor import EPollReactor
 from twisted.internet.error import ReactorNotRunning
+
+assert sys.platform == "linux"
 
 
 class LeanReactor(EPollReactor):

@@ -11,6 +11,8 @@ from contextlib import suppress
 RESERVED = 128
 #: The kernel's own limit for a process (`fs.nr_open`) where nobody changed it; a higher one cannot be set.
 UNLIMITED = 1 << 20
+#: macOS starts a process with 256, and refuses more than `kern.maxfilesperproc`, whatever it reports as the hard limit.
+LOWER_LIMITS = (122_880, 61_440, 24_576, 10_240, 4096, 1024)
 #: Descriptors for which the kernel's table of them has room from the start: 128 KB.
 FIRST_TABLE = 1 << 14
 
@@ -21,11 +23,17 @@ def room_for_connections() -> int:
     if hard == resource.RLIM_INFINITY:
         hard = UNLIMITED
     if soft != resource.RLIM_INFINITY and soft < hard:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-        except (OSError, ValueError):  # a sandbox refuses the call; macOS has a lower limit than it reports
-            hard = soft
+        tries = [hard, *(each for each in LOWER_LIMITS if soft < each < hard)]
+        hard = next((each for each in tries if _set_limit(each)), soft)
     return max(hard - RESERVED, hard // 2)  # so few files that none are left for clients would be no service
+
+
+def _set_limit(files: int) -> bool:
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def grow_table() -> None:

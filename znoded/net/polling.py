@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import select
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, cast
@@ -33,6 +34,7 @@ RECEIVE_BYTES = 64 * 1024
 READY_LIMIT = 512
 #: Connections accepted in one batch. Of a crowd of new clients, the first are let in while the last still connect.
 ACCEPT_LIMIT = 16
+_EPOLLIN: int = getattr(select, "EPOLLIN", 0)
 
 log = Logger()
 
@@ -48,7 +50,9 @@ class SocketPoller:
         """`serve` gets all that was received at one time: a protocol and its bytes for each connection."""
         self._reactor = reactor
         self._serve = serve
-        self._epoll: Any = select.epoll() if has_epoll() else None
+        self._epoll: Any = None
+        if sys.platform == "linux" and has_epoll():
+            self._epoll = select.epoll()
         self._transports: dict[int, PolledServer] = {}
         self._scheduler = scheduler_of(reactor)
         self._descriptors_most = room_for_connections()
@@ -132,7 +136,7 @@ class SocketPoller:
     def add(self, descriptor: int, transport: PolledServer) -> None:
         """Read this one when it is ready."""
         if self._transports.get(descriptor) is not transport:  # not one of this number that was accepted in vain
-            self._epoll.register(descriptor, select.EPOLLIN)
+            self._epoll.register(descriptor, _EPOLLIN)
         self._transports[descriptor] = transport
 
     def remove(self, descriptor: int, transport: PolledServer) -> None:

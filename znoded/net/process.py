@@ -106,6 +106,8 @@ def _log_path(options: MutableMapping[str, Any]) -> str | None:
 
 def reap_orphans() -> None:
     """Collect ended processes that PID 1 inherited, as an exec probe that timed out leaves them."""
+    if sys.platform != "linux":
+        return
     with suppress(ChildProcessError):
         while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
             if ended.si_pid in reapProcessHandlers:

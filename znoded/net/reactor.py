@@ -12,6 +12,8 @@ from twisted.internet.main import installReactor
 
 def has_epoll() -> bool:
     """Whether the system has epoll and lets this process use it."""
+    if sys.platform != "linux":
+        return False
     try:
         with select.epoll() as epoll:
             epoll.poll(0)
@@ -21,7 +23,7 @@ def has_epoll() -> bool:
 
 
 def _best_reactor() -> Any:
-    if has_epoll():
+    if sys.platform == "linux" and has_epoll():
         from znoded.net.lean_reactor import LeanReactor
 
         return LeanReactor()

@@ -30,7 +30,7 @@ CATCH_UP_S = 0.1
 def new_memory(cell_count: int) -> int:
     """The descriptor of a file without a name, for `indexes_in`. Raises OSError."""
     if hasattr(os, "memfd_create"):  # which needs no writable directory
-        descriptor = os.memfd_create("znoded")
+        descriptor: int = os.memfd_create("znoded")
     else:
         descriptor, path = tempfile.mkstemp()
         os.unlink(path)

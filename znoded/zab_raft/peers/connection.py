@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Protocol
 
 from twisted.internet.address import UNIXAddress
@@ -191,7 +192,8 @@ class PeerConnection(TwistedProtocol):
 def _tune(transport: Any) -> None:
     """Small frames leave at once, lost packets are soon sent again, and a connection that is dead is noticed."""
     if hasattr(transport, "setTcpNoDelay") and not isinstance(transport.getPeer(), UNIXAddress):
-        transport.setTcpNoDelay(True)
+        with suppress(OSError):  # macOS refuses options for a connection that was reset
+            transport.setTcpNoDelay(True)
     if handle := tcp_socket_of(transport):
         retransmit_quickly(handle)
         detect_dead_peer(handle, UNACKNOWLEDGED_MS // 1000)

@@ -10,7 +10,6 @@ Every name is made durable before anything rests on it.
 
 from __future__ import annotations
 
-import fcntl
 import os
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -18,6 +17,7 @@ from enum import Enum
 
 from znoded import __version__
 from znoded.feature_level import CURRENT, Level
+from znoded.platforms import lock_file
 from znoded.volume import contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES, INCARNATION_BYTES, NO_CELL, Identity
@@ -357,7 +357,7 @@ def take_lock(directory: str) -> int:
     path = os.path.join(directory, "lock")
     lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(lock)
     except OSError as error:
         holder = os.read(lock, PID_DIGITS_MOST).decode(errors="replace").strip() or "unknown"
         os.close(lock)

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 from collections.abc import Callable, Sequence
+
+from znoded.platforms import UNSUPPORTED, fsync
 
 #: The owner alone changes anything; its group, such as that of backups, may read.
 FILE_MODE = 0o640
 DIRECTORY_MODE = 0o750
 COPY_BYTES = 1 << 20
-#: How a kernel, a file system or a sandbox says that it does not offer a call. None of them reports lost data.
-UNSUPPORTED = frozenset((errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.EPERM, errno.ENOTTY))
 ZEROS_BYTES = 1 << 20
 
 
@@ -50,7 +49,7 @@ class Files:
     def sync(self, descriptor: int) -> None:
         """Return when the file's data, and the metadata needed to read it back, is on the device."""
         if _if_supported(os, "fdatasync", descriptor) is None:
-            _fsync(descriptor)
+            fsync(descriptor)
 
     def write_synced(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
         """`write`, then `sync`. Where the kernel does both in one call, the caller's thread is woken once less.
@@ -97,7 +96,7 @@ class Files:
         try:
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
-                _fsync(descriptor)
+                fsync(descriptor)
             finally:
                 os.close(descriptor)
         except OSError as error:
@@ -135,10 +134,3 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
     while data:
         written = os.pwrite(descriptor, data, offset)
         data, offset = data[written:], offset + written
-
-
-def _fsync(descriptor: int) -> None:
-    """On macOS only F_FULLFSYNC flushes the drive's cache."""
-    full_fsync = getattr(fcntl, "F_FULLFSYNC", None)
-    if full_fsync is None or _if_supported(fcntl, "fcntl", descriptor, full_fsync) is None:
-        os.fsync(descriptor)
