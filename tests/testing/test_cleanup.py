@@ -5,10 +5,10 @@ import os
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 from tests.server_process import ROOT
 from tests.support.waiting import wait_until
+from tests.testing.programs import state_of
 
 RUN = """
 import json, os, sys, threading
@@ -34,10 +34,7 @@ def test_imports(request):
 
 
 def is_alive(pid):
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except OSError:
-        return False
+    return state_of(pid) not in ("", "Z")
 
 
 def test_a_paused_server_and_its_directory_go_when_the_process_group_of_the_run_is_killed():

@@ -8,6 +8,7 @@ from kazoo.client import KazooClient, KazooState
 
 from tests.support.waiting import wait_until
 from tests.testing.clients import connected
+from tests.testing.programs import state_of
 from znoded.testing import Cluster, Server, ports
 
 
@@ -29,7 +30,7 @@ def test_a_client_goes_through_each_fault(znoded_server):
         assert not client.exists("/mine")
 
         znoded_server.pause()
-        assert Path(f"/proc/{znoded_server.pid}/stat").read_text().rpartition(") ")[2][0] == "T"
+        assert state_of(znoded_server.pid) == "T"
         with pytest.raises(RuntimeError, match="stopped or paused"):
             znoded_server.disconnect_clients()
         with pytest.raises(RuntimeError, match="stopped or paused"):

@@ -9,6 +9,7 @@ from typing import Any
 
 import tomli_w
 
+from znoded.testing.api_address import with_api
 from znoded.testing.local_cluster import LocalCluster, Ports, member_directory, member_settings
 from znoded.testing.ports import endpoint, free_port, release_ports
 from znoded.testing.process import Process
@@ -43,7 +44,7 @@ class Cluster(LocalCluster[Member]):
     """A cluster on free ports, in a temporary directory. `config` is TOML text, or its tables as a dict.
 
     `config` is for all members; a function of the member's number gives each its own. Use the cluster in a `with`
-    block, or call `start()` and `close()`. Clients connect to `hosts`.
+    block, or call `start()` and `close()`. Clients connect to `hosts` or `api_hosts`.
     """
 
     def __init__(self, members: int = 3, config: Settings | Callable[[int], Settings] = "") -> None:
@@ -57,7 +58,8 @@ class Cluster(LocalCluster[Member]):
         self.directory = temporary_directory()
         ports = [Ports(free_port(), free_port(), free_port()) for _ in numbers]
         routes = {number: (own.peer, free_port()) for number, own in zip(numbers, ports, strict=True)}
-        self._ports = {port for each in (*ports, *routes.values()) for port in each if port}
+        api_ports = [free_port() for _ in numbers]
+        self._ports = {port for each in (*ports, *routes.values(), api_ports) for port in each if port}
         self._relays = Relays(routes)
         self._isolated: frozenset[Member] = frozenset()
         self._has_peer_tls = any("tls" in each["cluster"] for each in configs)
@@ -65,6 +67,7 @@ class Cluster(LocalCluster[Member]):
         def member(number: int, config: Settings) -> Member:
             listen_port = routes[number][1]
             settings = merged(config, member_settings(number, ports), {"cluster": {"listen": endpoint(listen_port)}})
+            settings = with_api(settings, api_ports[number - 1])
             directory = member_directory(self.directory, number)
             return Member(directory, tomli_w.dumps(settings), number, ports[number - 1], listen_port, self._wait_for)
 
@@ -128,8 +131,8 @@ class Cluster(LocalCluster[Member]):
         self._isolate(frozenset())
 
     def _isolate(self, members: frozenset[Member]) -> None:
-        self._isolated = members
         self._relays.cut([(a.number, b.number) for a in self for b in self if (a in members) != (b in members)])
+        self._isolated = members
         self.wait_until_it_serves()
 
     def disconnect_clients(self) -> None:
@@ -143,7 +146,9 @@ class Cluster(LocalCluster[Member]):
         expire_session(client, self.leader)
 
     def close(self) -> None:
-        """Kill all members and delete their data."""
+        """Kill all members and delete their data. In a forked process it does nothing."""
+        if self._origin.is_inherited:
+            return
         for member in self:
             member.kill()
         self._relays.close()

@@ -28,6 +28,7 @@ def send_command(control: socket.socket, command: object, timeout_s: float) -> N
 
 def commands(control: socket.socket) -> Iterator[Any]:
     """In the child. Each command is acknowledged when the next one is asked for."""
+    control.setblocking(True)  # gevent and eventlet make both ends of a pair non-blocking
     for line in control.makefile("rb"):
         yield json.loads(line)
         control.sendall(b"\n")

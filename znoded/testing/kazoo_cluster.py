@@ -107,12 +107,17 @@ def _start(processes: Sequence[Process]) -> None:
         process.wait_until_it_serves()
 
 
-def global_cluster() -> tuple[ManagedCluster[ManagedServer], Server | Cluster]:
-    """This process's cluster for Kazoo's environment variables, under Kazoo's names and under ours."""
+#: One cluster, under Kazoo's names and under ours.
+SharedCluster = tuple[ManagedCluster[ManagedServer], Server | Cluster]
+
+
+def global_cluster() -> SharedCluster:
+    """This process's cluster for Kazoo's environment variables. A forked process gets its own."""
     login = os.environ.get("ZOOKEEPER_JAAS_AUTH", "")
     if login not in ("", "digest"):
         raise ValueError(f"ZOOKEEPER_JAAS_AUTH must be digest or unset, not {login!r}")
-    return _cluster(_number("ZOOKEEPER_CLUSTER_SIZE", 3), _number("ZOOKEEPER_OBSERVER_START_ID", -1), bool(login))
+    size, first_observer = _number("ZOOKEEPER_CLUSTER_SIZE", 3), _number("ZOOKEEPER_OBSERVER_START_ID", -1)
+    return _cluster(os.getpid(), size, first_observer, bool(login))
 
 
 def _number(variable: str, default: int) -> int:
@@ -123,7 +128,7 @@ def _number(variable: str, default: int) -> int:
 
 
 @cache
-def _cluster(size: int, first_observer: int, has_sasl: bool) -> tuple[ManagedCluster[ManagedServer], Server | Cluster]:
+def _cluster(_pid: int, size: int, first_observer: int, has_sasl: bool) -> SharedCluster:
     certificates = make_certificates(temporary_directory())
     secure_ports: dict[int, int] = {}
     learners = {str(number): {"role": "learner"} for number in range(first_observer, size + 1) if first_observer > 0}

@@ -14,7 +14,8 @@ from kazoo.exceptions import KazooException
 from kazoo.protocol.connection import _CONNECTION_DROP, _SESSION_EXPIRED
 from kazoo.protocol.states import KazooState
 
-from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer, global_cluster
+from znoded.forks import Origin
+from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer, SharedCluster, global_cluster
 from znoded.testing.process import START_TIMEOUT_S
 from znoded.testing.sessions import session_id_of
 
@@ -30,10 +31,13 @@ class KazooTestHarness(unittest.TestCase):
         super().__init__(*args, **kwargs)
         self.client: Any = None
         self._clients: list[Any] = []
+        #: From the setup to the teardown. A process that a test forks keeps to the test's cluster.
+        self._shared: SharedCluster | None = None
+        self._origin = Origin()
 
     @property
     def cluster(self) -> ManagedCluster[ManagedServer]:
-        return global_cluster()[0]
+        return (self._shared or global_cluster())[0]
 
     @property
     def servers(self) -> str:
@@ -49,6 +53,8 @@ class KazooTestHarness(unittest.TestCase):
 
     def setup_zookeeper(self, **client_options: Any) -> None:
         """Start the members that are stopped, and connect `client` to `hosts`, which has a new chroot."""
+        self._leave_inherited_clients()
+        self._shared = global_cluster()
         self.cluster.start()
         chroot = f"/kazootests{uuid.uuid4().hex}"
         creator = self._get_nonchroot_client()
@@ -62,6 +68,7 @@ class KazooTestHarness(unittest.TestCase):
 
     def teardown_zookeeper(self) -> None:
         """Stop and close every client that the harness made."""
+        self._leave_inherited_clients()
         while self._clients:
             client = self._clients.pop()
             try:
@@ -70,7 +77,12 @@ class KazooTestHarness(unittest.TestCase):
                 log.exception("cannot stop the client %s", client)
             finally:
                 client.close()
-        self.client = None
+        self.client = self._shared = None
+
+    def _leave_inherited_clients(self) -> None:
+        """Their threads are in the parent, and so is the duty to stop them."""
+        if self._origin.is_inherited:
+            self._clients, self._origin = [], Origin()
 
     def _get_client(self, **client_options: Any) -> Any:
         self._clients.append(KazooClient(self.hosts, **{"timeout": self.DEFAULT_CLIENT_TIMEOUT, **client_options}))
@@ -91,9 +103,10 @@ class KazooTestHarness(unittest.TestCase):
         """
         session_id = session_id_of(self.client)
         self._interrupt(_SESSION_EXPIRED, KazooState.LOST, event_factory)
-        global_cluster()[1].expire_session(session_id)
+        (self._shared or global_cluster())[1].expire_session(session_id)
 
     def _interrupt(self, signal: object, state: str, event_factory: Callable[[], Any]) -> None:
+        self._origin.check("the test's client")
         interrupted, reconnected = event_factory(), event_factory()
 
         def listen(new_state: str) -> bool:

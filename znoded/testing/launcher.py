@@ -26,17 +26,28 @@ def _take_commands(control: socket.socket) -> None:
 
 
 def _drop_connections(spared_ports: Collection[int]) -> None:
-    """Shut down the connections that this process accepted. To the server, that is as if its clients had hung up."""
-    listening = set()
+    """Shut down the connections that this process accepted. To the server, that is as if its clients had hung up.
+
+    They share their port with another socket that has no peer, the listener. macOS does not answer SO_ACCEPTCONN.
+    """
+    unconnected = set()
     for each in _tcp_sockets():
         with suppress(OSError):
-            if each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
-                listening.add(each.getsockname()[1])
-    ports = listening.difference(spared_ports)
+            if not _has_peer(each):
+                unconnected.add((each.fileno(), each.getsockname()[1]))
+    ports = {port for _, port in unconnected}.difference(spared_ports)
     for each in _tcp_sockets():
         with suppress(OSError):
-            if each.getsockname()[1] in ports and each.getpeername():
+            port = each.getsockname()[1]
+            if port in ports and (each.fileno(), port) not in unconnected and _has_peer(each):
                 each.shutdown(socket.SHUT_RDWR)
+
+
+def _has_peer(tcp: socket.socket) -> bool:
+    try:
+        return bool(tcp.getpeername())
+    except OSError:
+        return False
 
 
 def _tcp_sockets() -> Iterator[socket.socket]:

@@ -11,6 +11,7 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import tomli_w
 
+from znoded.forks import Origin
 from znoded.testing.ports import HOST, endpoint
 from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
 from znoded.testing.settings import Settings, merged
@@ -48,6 +49,7 @@ class LocalCluster(Generic[P]):
 
     def __init__(self, members: Sequence[P]) -> None:
         self.members = tuple(members)
+        self._origin = Origin()
 
     @staticmethod
     def on_ports(directory: Path, ports: Sequence[Ports], config: Settings = "") -> LocalCluster[Process]:
@@ -72,6 +74,11 @@ class LocalCluster(Generic[P]):
     def hosts(self) -> str:
         """The connection string for a ZooKeeper client, with all members."""
         return ",".join(member.address for member in self)
+
+    @property
+    def api_hosts(self) -> str:
+        """The HTTP API of all members, for `asyncio_client` and `twisted_client`."""
+        return ",".join(member.api_hosts for member in self)
 
     def start(self) -> None:
         """Start the members that are not running, and return when all serve. Raises RuntimeError, with a log."""
@@ -112,8 +119,9 @@ class LocalCluster(Generic[P]):
                 members.callback(member.stop)
 
     def close(self) -> None:
-        """What the end of a `with` block does."""
-        self.stop()
+        """What the end of a `with` block does. In a forked process it does nothing."""
+        if not self._origin.is_inherited:
+            self.stop()
 
     def __enter__(self) -> Self:
         try:

@@ -18,9 +18,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def znoded_server(request: pytest.FixtureRequest) -> Iterator[Server]:
-    """A new standalone znoded server, ready for ZooKeeper clients at `.hosts`."""
+    """A new standalone znoded server, ready for ZooKeeper clients at `.hosts` and for HTTP ones at `.api_hosts`."""
     from znoded.testing import Server
 
+    _check_platform(request)
     options = _options(request)
     options.pop("members", None)
     with Server(**options) as server:
@@ -30,12 +31,22 @@ def znoded_server(request: pytest.FixtureRequest) -> Iterator[Server]:
 
 @pytest.fixture
 def znoded_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A new znoded cluster of three, ready for ZooKeeper clients at `.hosts`."""
+    """A new znoded cluster of three, ready for ZooKeeper clients at `.hosts` and for HTTP ones at `.api_hosts`."""
     from znoded.testing import Cluster
 
+    _check_platform(request)
     with Cluster(**_options(request)) as cluster:
         yield cluster
         _report_logs(request, cluster.members)
+
+
+def _check_platform(request: pytest.FixtureRequest) -> None:
+    from znoded.platforms import UnsupportedPlatform, require_posix
+
+    try:
+        require_posix(f"the fixture {request.fixturename}")
+    except UnsupportedPlatform as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-import fcntl
 import itertools
 import os
 import socket
+import sys
 from collections.abc import Iterable
 from functools import cache
 
+from znoded.platforms import IS_POSIX, lock_byte, needs_posix
+
 HOST = "127.0.0.1"
-#: Below those that Linux gives to connections: one of these would be taken again before a server listens on it.
+#: Below those that the system gives to connections: one of these would be taken again before a server listens on it.
 PORTS = range(15_000, 25_000)
 
 #: Each process begins at another port, so that it seldom has to skip those of others.
@@ -22,6 +24,8 @@ _reserved: set[int] = set()
 @cache
 def _lock_file() -> int:
     """Byte N is locked by the process that reserved port N. Not under TMPDIR, which differs between test runs."""
+    if sys.platform == "win32" or not IS_POSIX:
+        raise needs_posix("a znoded server")
     return os.open(f"/tmp/znoded-test-ports-{os.getuid()}", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
 
 
@@ -34,10 +38,10 @@ def free_port() -> int:
             continue
         with socket.socket() as probe:
             try:
-                fcntl.lockf(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+                lock_byte(lock_file, port)
                 probe.bind((HOST, port))
             except OSError:
-                fcntl.lockf(lock_file, fcntl.LOCK_UN, 1, port)
+                lock_byte(lock_file, port, release=True)
                 continue
         _reserved.add(port)
         return port
@@ -47,7 +51,7 @@ def free_port() -> int:
 def release_ports(ports: Iterable[int]) -> None:
     """End the reservation of ports from `free_port`."""
     for port in ports:
-        fcntl.lockf(_lock_file(), fcntl.LOCK_UN, 1, port)
+        lock_byte(_lock_file(), port, release=True)
         _reserved.discard(port)
 
 

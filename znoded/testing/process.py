@@ -1,4 +1,7 @@
-"""One znoded process on loopback: starting it, asking for its state, and signalling it."""
+"""One znoded process on loopback: starting it, asking for its state, and signalling it.
+
+Signals that Windows lacks are looked up by name, for mypy's sake. There the constructor raises.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,12 @@ import subprocess
 import time
 import tomllib
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import NoReturn, Self
 
+from znoded.forks import Origin
+from znoded.testing.api_address import ApiAddress, api_address
 from znoded.testing.control import module_command, send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.reaper import spawn
@@ -22,13 +27,14 @@ from znoded.testing.reaper import spawn
 START_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
+PAUSE_POLL_INTERVAL_S = 0.001
 PROBE_TIMEOUT_S = 1.0
 
 
 class Process:
     """A server in `directory`, configured by `toml` except for its data directory and its client and admin listeners.
 
-    As a context manager it serves inside the block.
+    As a context manager it serves inside the block. A forked process has its addresses, but cannot control it.
     """
 
     def __init__(self, directory: Path, toml: str = "", port: int | None = None, admin_port: int | None = None) -> None:
@@ -41,11 +47,16 @@ class Process:
         self.paused = False
         self._config_path = self.directory / "member.toml"
         self._config_path.write_text(toml, encoding="utf-8")
+        self._toml = toml
+        self._origin = Origin()
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
 
     def __repr__(self) -> str:
-        state = "paused" if self.paused else "running" if self.running else "stopped"
+        if self._origin.is_inherited:
+            state = "inherited"
+        else:
+            state = "paused" if self.paused else "running" if self.running else "stopped"
         return f"<{type(self).__name__} {self.address} {state}>"
 
     @property
@@ -58,18 +69,41 @@ class Process:
         return f"http://{HOST}:{self.admin_port}"
 
     @property
+    def api_hosts(self) -> str:
+        """The HTTP API's `HOST:PORT`, for `asyncio_client` and `twisted_client`."""
+        return f"{self._api().host}:{self.api_port}"
+
+    @property
+    def api_url(self) -> str:
+        return f"{self._api().scheme}://{self.api_hosts}"
+
+    @property
+    def api_port(self) -> int:
+        return self._api().port
+
+    def _api(self) -> ApiAddress:
+        if address := api_address(tomllib.loads(self._toml)):
+            return address
+        raise RuntimeError(f"znoded at {self.address} has no HTTP API on a TCP port; leave api.listen out of config")
+
+    @property
     def pid(self) -> int:
-        return self._started().pid
+        return (self._process or self._started()).pid
+
+    def _own_process(self) -> subprocess.Popen[bytes] | None:
+        """Raises ForkError in a forked process, which can neither wait for it nor tell its parent of a change."""
+        self._origin.check(f"znoded at {self.address}", "use only its addresses here, or make a new one")
+        return self._process
 
     @property
     def launched(self) -> bool:
         """Whether the process was started and not ended by us. It may have exited by itself."""
-        return self._process is not None
+        return self._own_process() is not None
 
     @property
     def running(self) -> bool:
         """Whether the process is alive, paused or not."""
-        return self._process is not None and self._process.poll() is None
+        return self.launched and self._started().poll() is None
 
     def log(self) -> str:
         """All that the server has logged, over all its starts."""
@@ -126,7 +160,7 @@ class Process:
 
     def check_alive(self) -> None:
         """Raises RuntimeError, with the log, if the process has exited by itself."""
-        if self._process is not None and (status := self._process.poll()) is not None:
+        if self.launched and (status := self._started().poll()) is not None:
             self._fail(f"exited with status {status}")
 
     def _fail(self, reason: str) -> NoReturn:
@@ -160,12 +194,12 @@ class Process:
 
     def stop(self) -> int | None:
         """Shut it down with SIGTERM. The data stays. Returns the exit status, or None if it was stopped already."""
-        return self.end(signal.SIGTERM) if self._process is not None else None
+        return self.end(signal.SIGTERM) if self.launched else None
 
     def kill(self) -> None:
         """Crash it with SIGKILL. The data stays."""
-        if self._process is not None:
-            self.end(signal.SIGKILL)
+        if self.launched:
+            self.end(signal.Signals["SIGKILL"])
 
     def end(self, signal_number: signal.Signals) -> int:
         """Send a signal, wait for the process to exit, and return its status."""
@@ -192,20 +226,24 @@ class Process:
     def pause(self) -> None:
         """Freeze it with SIGSTOP. Its connections stay open and nothing answers on them."""
         process = self._started()
-        process.send_signal(signal.SIGSTOP)
+        process.send_signal(signal.Signals["SIGSTOP"])
+        deadline_s = time.monotonic() + STOP_TIMEOUT_S
+        while self.running and _can_run(process.pid):
+            if time.monotonic() > deadline_s:
+                self._fail(f"has not stopped {STOP_TIMEOUT_S:.0f} s after SIGSTOP")
+            time.sleep(PAUSE_POLL_INTERVAL_S)
         self.check_alive()
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.paused = True
 
     def resume(self) -> None:
         """Let it go on after `pause()`."""
-        if self.paused:
-            self._started().send_signal(signal.SIGCONT)
+        if self.launched and self.paused:
+            self._started().send_signal(signal.Signals["SIGCONT"])
             self.paused = False
 
     def disconnect_clients(self) -> None:
         """Close every client connection. Sessions live on, and clients can reconnect at once."""
-        if self.paused or not self.running or self._control is None:
+        if not self.running or self.paused or self._control is None:
             raise RuntimeError(f"znoded at {self.address} is stopped or paused, so it cannot close connections")
         if tomllib.loads(self._config_path.read_text(encoding="utf-8")).get("client", {}).get("workers"):
             raise RuntimeError("disconnect_clients() does not reach the connections of client.workers; use restart()")
@@ -215,13 +253,14 @@ class Process:
         return [self.admin_port]
 
     def _started(self) -> subprocess.Popen[bytes]:
-        if self._process is None:
+        if (process := self._own_process()) is None:
             raise RuntimeError(f"znoded at {self.address} is not running")
-        return self._process
+        return process
 
     def close(self) -> None:
-        """What the end of a `with` block does."""
-        self.stop()
+        """What the end of a `with` block does. In a forked process it does nothing."""
+        if not self._origin.is_inherited:
+            self.stop()
 
     def __enter__(self) -> Self:
         try:
@@ -233,3 +272,19 @@ class Process:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _can_run(pid: int) -> bool:
+    """Whether a thread of the process is not stopped yet. False if the system does not tell.
+
+    `waitpid` would not do: gevent's SIGCHLD handler takes the notice of a stop, and drops it.
+    """
+    states = []
+    try:
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+                states.append(Path(f"/proc/{pid}/task/{thread}/stat").read_bytes().rpartition(b") ")[2])
+    except OSError:
+        with suppress(OSError):
+            states = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True).stdout.split()
+    return any(not state.startswith((b"T", b"t")) for state in states)

@@ -11,10 +11,12 @@ import signal
 import subprocess
 import sys
 import tempfile
-import threading
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from znoded.forks import after_fork
+from znoded.platforms import IS_POSIX, needs_posix
 
 #: The kill would include the helper, so a child of it leaves the group first. It removes a directory only after a
 #: moment, in which a killed process finishes its last system call.
@@ -39,8 +41,8 @@ class _Helper(NamedTuple):
     pipe: int
 
 
-_helper: _Helper | None = None
-_lock = threading.Lock()
+#: By the id of the process that started it.
+_helpers: dict[int, _Helper] = {}
 
 
 def spawn(command: Sequence[str | Path], **options: Any) -> subprocess.Popen[bytes]:
@@ -57,34 +59,40 @@ def temporary_directory() -> Path:
 
 
 def _running_helper() -> _Helper:
-    global _helper
-    with _lock:
-        if _helper is None:
-            read_end, write_end = os.pipe()
-            pid = os.posix_spawn(
-                sys.executable,
-                [sys.executable, "-I", "-S", "-c", _HELPER],
-                os.environ,
-                file_actions=[
-                    (os.POSIX_SPAWN_DUP2, read_end, 0),
-                    (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0),
-                    (os.POSIX_SPAWN_DUP2, 1, 2),
-                ],
-                setpgroup=0,
-                # An orphaned group with a paused process in it gets SIGHUP.
-                setsigmask=[signal.SIGHUP, signal.SIGINT, signal.SIGTERM],
-            )
-            os.close(read_end)
-            _helper = _Helper(pid, write_end)
-        return _helper
+    """It takes no lock, which a fork or late monkey-patching could leave held. A spare helper ends with its pipe."""
+    pid = os.getpid()
+    if pid not in _helpers:
+        started = _start_helper()
+        if _helpers.setdefault(pid, started) is not started:
+            os.close(started.pipe)
+    return _helpers[pid]
 
 
-def _forget_helper() -> None:
+def _start_helper() -> _Helper:
+    if sys.platform == "win32" or not IS_POSIX:
+        raise needs_posix("a znoded server")
+    read_end, write_end = os.pipe()
+    pid = os.posix_spawn(
+        sys.executable,
+        [sys.executable, "-I", "-S", "-c", _HELPER],
+        os.environ,
+        file_actions=[
+            (os.POSIX_SPAWN_DUP2, read_end, 0),
+            (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0),
+            (os.POSIX_SPAWN_DUP2, 1, 2),
+        ],
+        setpgroup=0,
+        # An orphaned group with a paused process in it gets SIGHUP.
+        setsigmask=[signal.SIGHUP, signal.SIGINT, signal.SIGTERM],
+    )
+    os.close(read_end)
+    return _Helper(pid, write_end)
+
+
+def _forget_helpers() -> None:
     """A forked child must not hold its parent's pipe open."""
-    global _helper, _lock
-    if _helper is not None:
-        os.close(_helper.pipe)
-    _helper, _lock = None, threading.Lock()
+    while _helpers:
+        os.close(_helpers.popitem()[1].pipe)
 
 
-os.register_at_fork(after_in_child=_forget_helper)
+after_fork(_forget_helpers)

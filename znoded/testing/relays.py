@@ -10,6 +10,7 @@ import socket
 import subprocess
 from collections.abc import Mapping
 
+from znoded.forks import Origin
 from znoded.testing.control import commands, module_command, send_command
 from znoded.testing.network import Cut, Network
 from znoded.testing.process import START_TIMEOUT_S
@@ -21,10 +22,12 @@ class Relays:
 
     def __init__(self, routes: Mapping[int, tuple[int, int]]) -> None:
         self._routes = routes
+        self._origin = Origin()
         self._running: tuple[subprocess.Popen[bytes], socket.socket] | None = None
 
     def start(self) -> None:
-        """Return when they listen."""
+        """Return when they listen. Raises ForkError in a forked process."""
+        self._origin.check("the cluster", "use only its addresses here, or make a new one")
         if self._running is None:
             control, theirs = socket.socketpair()
             with theirs:

@@ -7,7 +7,8 @@ from typing import Any
 
 import tomli_w
 
-from znoded.testing.ports import release_ports
+from znoded.testing.api_address import with_api
+from znoded.testing.ports import free_port, release_ports
 from znoded.testing.process import Process
 from znoded.testing.reaper import temporary_directory
 from znoded.testing.sessions import expire_session
@@ -17,12 +18,13 @@ from znoded.testing.settings import TEST_DEFAULTS, Settings, merged
 class Server(Process):
     """A standalone server on free ports, in a temporary directory. `config` is TOML text, or its tables as a dict.
 
-    Use it in a `with` block, or call `start()` and `close()`. Clients connect to `hosts`.
+    Use it in a `with` block, or call `start()` and `close()`. Clients connect to `hosts` or `api_hosts`.
     """
 
     def __init__(self, config: Settings = "") -> None:
-        toml = tomli_w.dumps(merged(TEST_DEFAULTS, config))
-        super().__init__(temporary_directory(), toml)
+        settings = merged(TEST_DEFAULTS, config)
+        self._free_api_port = free_port()
+        super().__init__(temporary_directory(), tomli_w.dumps(with_api(settings, self._free_api_port)))
 
     def expire_session(self, client: Any) -> None:
         """End the session of a KazooClient, of a native API `Session`, or with this id. Its ephemerals are deleted.
@@ -32,8 +34,10 @@ class Server(Process):
         expire_session(client, lambda: self)
 
     def close(self) -> None:
-        """Kill the server and delete its data."""
+        """Kill the server and delete its data. In a forked process it does nothing."""
+        if self._origin.is_inherited:
+            return
         self.kill()
         if self.directory.exists():
             shutil.rmtree(self.directory)
-            release_ports([self.port, self.admin_port])
+            release_ports([self.port, self.admin_port, self._free_api_port])

@@ -46,7 +46,8 @@ def _next_session_id(client: Any, old_id: int | None = None) -> int | None:
             return int(session[0])
         if time.monotonic() > deadline_s:
             raise RuntimeError(f"the client has not reconnected after {START_TIMEOUT_S:.0f} s")
-        client.handler.sleep_func(POLL_INTERVAL_S)
+        time.sleep(POLL_INTERVAL_S)  # Kazoo keeps the `sleep` from before a late monkey-patch
+        client.handler.sleep_func(0)  # its gevent and eventlet handlers also run without a patch
     return None
 
 
@@ -65,7 +66,7 @@ def _end_session(session_id: int, leader: Callable[[], Process]) -> bool:
 
 
 def _post(server: Process, path: str) -> tuple[int, str]:
-    if server.paused or not server.running:
+    if not server.running or server.paused:
         raise RuntimeError(f"znoded at {server.address} is stopped or paused, so it cannot expire a session")
     token = (server.data_dir / "operator-token").read_text().strip()
     with closing(http.client.HTTPConnection(HOST, server.admin_port, timeout=START_TIMEOUT_S)) as connection:
