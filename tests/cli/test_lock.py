@@ -51,6 +51,10 @@ class TestLock(LockCommand):
             assert finish(process)[:2] == (-signal.SIGTERM, "")
         assert not client.get_children(path)
 
+    def test_ctrl_c_during_the_imports_ends_the_calling_script(self, start, tmp_path):
+        (tmp_path / "kazoo.py").write_text("import os, signal; os.kill(os.getpid(), signal.SIGINT)")
+        assert finish(start("echo ran", prefix=["env", "--default-signal"])) == (-signal.SIGINT, "", "")
+
     def test_a_waiter_that_is_killed_leaves_the_queue(self, start, client, path):
         with client.Lock(path):
             waiter = start("echo ran")
