@@ -32,6 +32,10 @@ class FrontEndOptions(usage.Options):
         super().__init__()  # type: ignore[no-untyped-call]
         self.notes: list[str] = []
         self.defaults = dict.fromkeys(self.defaults)  # the help would show ()
+        self.longOpt = list(dict.fromkeys(self.longOpt))  # and --client twice
+
+    def opt_client(self, endpoint: str) -> None:  # released as a method; a docstring would replace the help text
+        self["client"] = endpoint
 
     def __setitem__(self, name: str, value: object) -> None:
         """A repeatable option collects its values in a list."""
