@@ -74,8 +74,6 @@ def old_cluster(tmp_path: Path, release: Release, api_port: int) -> Iterator[Cel
 
 def python_of(version: str) -> Path:
     """The interpreter of an environment with the release. CI skips only where the checkout has no history."""
-    if _git("rev-parse", "--is-shallow-repository").stdout.strip() != b"false":
-        pytest.skip("this checkout has no git history to install the previous release from")
     environment = ROOT / ".cache" / f"release-{COMMITS[version]}"
     environment.parent.mkdir(exist_ok=True)
     with open(f"{environment}.lock", "w") as lock:
@@ -89,6 +87,15 @@ def python_of(version: str) -> Path:
     return environment / "bin" / "python"
 
 
+def check_out(commit: str, directory: str | Path, *paths: str) -> None:
+    """The files of a release, or only those under `paths`."""
+    if _git("rev-parse", "--is-shallow-repository").stdout.strip() != b"false":
+        pytest.skip("this checkout has no git history to take the earlier releases from")
+    archive = _git("archive", commit, *paths)
+    archive.check_returncode()
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, capture_output=True, check=True)
+
+
 def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
     if shutil.which("git") is None:
         pytest.skip("git is not installed")
@@ -96,10 +103,8 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def _install(commit: str, environment: Path) -> None:
-    archive = _git("archive", commit)
-    archive.check_returncode()
     with tempfile.TemporaryDirectory() as source:
-        subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, capture_output=True, check=True)
+        check_out(commit, source)
         for command in (
             [sys.executable, "-m", "venv", "--clear", "--without-pip", environment],
             [sys.executable, "-m", "pip", "--python", environment, "install", "--quiet", "--no-compile", source],
