@@ -17,7 +17,7 @@ from tests.server_process import ServerProcess, free_port
 from znoded.api.schema import DOCUMENT_BYTES
 
 #: They never end, and have tests of their own.
-STREAMS = ["watch", "election_observe"]
+STREAMS = ["watch", "election_observe", "multiplex"]
 OPERATIONS = [
     found.ok()
     for found in schemathesis.openapi.from_dict(json.loads(DOCUMENT_BYTES))

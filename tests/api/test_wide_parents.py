@@ -30,6 +30,7 @@ Fields = dict[str, Any]
 @pytest.fixture
 def _all_wide(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every parent counts as wide, and a slice is short."""
+    monkeypatch.setattr(queues, "SHORT", 0)
     monkeypatch.setattr(queues, "NARROW", 0)
     monkeypatch.setattr(queues, "CHANGES", 2)
     monkeypatch.setattr(slices, "SLICE", 2)
@@ -192,7 +193,7 @@ def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHouse, monkeypat
 
 
 def test_only_some_lines_are_kept(wide: ApiHouse) -> None:
-    for number in range(queues.QUEUES + 2):
+    for number in range(queues.WIDE_QUEUES + 2):
         wide.put(f"/l{number}/x-0000000001")
         assert told(wide.done("lock/info", {"lock": f"/l{number}"})) == [f"/l{number}/x-0000000001"]
 
@@ -250,7 +251,8 @@ def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHouse, monkey
 )
 def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose: Any) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(queues, "NARROW", 1)
+        patch.setattr(queues, "SHORT", 1)
+        patch.setattr(queues, "NARROW", choose.choice([1, 3, 100]))
         patch.setattr(queues, "CHANGES", 1)
         patch.setattr(slices, "SLICE", 2)
         house = ApiHouse()

@@ -44,10 +44,9 @@ class FakeStream:
         data, self._received = self._received, b""
         return data
 
-    async def write(self, data: bytes) -> None:
-        if self._has_ended:
-            raise ConnectionError("the connection is closed")
-        self._member.receive(self, data)
+    def write(self, data: bytes) -> None:
+        if not self._has_ended:
+            self._member.receive(self, data)
 
     def is_closed(self) -> bool:
         return self._has_ended
@@ -65,7 +64,7 @@ class FakeStream:
 
 
 class FakeMember:
-    """A member that answers what `answers` has for the path of a request, and else says nothing.
+    """A member of version 0.4 that answers what `answers` has for the path of a request, and else says nothing.
 
     An answer is its status with its fields, or the bytes of it.
     """
@@ -80,6 +79,9 @@ class FakeMember:
     def receive(self, stream: FakeStream, data: bytes) -> None:
         head, body = data.split(b"\r\n\r\n")
         path = urlsplit(head.split()[1].decode()).path.removeprefix("/v1/")
+        if path == "multiplex":
+            stream.deliver(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+            return
         self.asked.append(Asked(self._clock.seconds(), path, json.loads(body or b"{}")))
         answer = self.answers.get(path)
         if isinstance(answer, tuple):
@@ -124,9 +126,9 @@ class FakeCell:
         self.clock = Clock()
         self.members = [FakeMember(self.clock) for _ in range(size)]
 
-    def client(self, patience_s: float = 30.0) -> Client:
+    def client(self, **options: Any) -> Client:
         names = {f"member-{number}": member for number, member in enumerate(self.members)}
-        return Client(FakeIo(self.clock, names), [(name, PORT) for name in names], patience_s=patience_s)
+        return Client(FakeIo(self.clock, names), [(name, PORT) for name in names], **options)
 
     def start(self, work: Coroutine[Any, Any, T]) -> Deferred[T]:
         return Deferred.fromCoroutine(work)

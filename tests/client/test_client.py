@@ -13,7 +13,7 @@ import pytest
 from tests.server_process import free_port
 from znoded.client import ApiError, Client, Events, LockLost, Progress, Unavailable
 from znoded.client.asyncio_io import asyncio_client
-from znoded.client.io import KEEP_ALIVE
+from znoded.client.sockets import KEEP_ALIVE
 
 Address = tuple[str, int]
 TIMEOUT_S = 30.0
@@ -275,10 +275,15 @@ def test_a_connection_that_the_member_closed_is_not_used_again() -> None:
         writers: list[asyncio.StreamWriter] = []
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            if (request := await reader.read(65536)).startswith(b"GET /v1/multiplex "):
+                writer.write(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+                writer.close()
+                return
             writers.append(writer)
-            while (await reader.read(65536)).startswith(b"POST /v1/txn "):
+            while request.startswith(b"POST /v1/txn "):
                 body = b'{"succeeded": true, "results": [{"key": "/a", "item": null}], "revision": 7}'
                 writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+                request = await reader.read(65536)
 
         async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
             client = asyncio_client([server.sockets[0].getsockname()])
@@ -310,8 +315,8 @@ def test_without_any_member_it_gives_up_in_time() -> None:
 def test_a_member_that_vanishes_is_noticed_while_a_request_waits(run: Run) -> None:
     async def work(client: Client) -> None:
         await client.get("/")
-        assert client._idle is not None
-        stream: Any = client._idle[0]
+        ((link,),) = client._connections._links.values()
+        stream: Any = link._stream
         connection = stream._writer.get_extra_info("socket")
         assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == KEEP_ALIVE["TCP_KEEPIDLE"]

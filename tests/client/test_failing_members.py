@@ -10,7 +10,8 @@ import pytest
 
 from tests.client.fake_cell import FakeCell
 from znoded.client import ApiError, Client, Held, Progress, Session, Unavailable
-from znoded.client.client import ANSWER_TIMEOUT_S, IDLE_MOST_S, PAUSE_MOST_S, STREAM_TIMEOUT_S
+from znoded.client.calls import IDLE_MOST_S
+from znoded.client.client import ANSWER_TIMEOUT_S, PAUSE_MOST_S, STREAM_TIMEOUT_S
 
 ITEM = {"key": "/a", "item": None}
 COMMITTED = 200, {"succeeded": True, "results": [ITEM], "revision": 7}
@@ -86,7 +87,7 @@ def test_the_connection_of_a_late_answer_does_not_lead_back_to_a_member_that_fai
 @pytest.mark.parametrize("patience_s", [0.1, 30.0])
 def test_a_session_is_kept_alive_by_the_last_member_that_can(timeout_ms: int, patience_s: float) -> None:
     cell = FakeCell(5)
-    client = cell.client(patience_s)
+    client = cell.client(patience_s=patience_s)
     session = session_of(cell, client, timeout_ms)
     for silent in cell.members[:2]:
         del silent.answers["session/keepalive"]
@@ -324,6 +325,8 @@ def test_a_client_needs_a_member_and_a_watch_one_thing_to_follow() -> None:
     client = cell.client()
     with pytest.raises(ValueError, match="members is empty"):
         Client(client.io, [])
+    with pytest.raises(ValueError, match="max_plain_waits is 0"):
+        cell.client(max_plain_waits=0)
     for wanted in ({}, {"key": "/a", "prefix": "/b"}):
         with pytest.raises(ValueError, match="either key or prefix"):
             cell.result(anext(client.watch(**wanted)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 import socket
@@ -14,6 +15,7 @@ from tests.cell_processes import CellProcesses
 from tests.net.twistd import TIMEOUT_S, loopback
 from tests.server_process import ROOT, free_port
 from tests.support.waiting import wait_until
+from znoded.client.asyncio_io import asyncio_client
 
 EXAMPLE = re.search(r"```nginx\n(.*?)```", (ROOT / "docs" / "api.md").read_text(), re.DOTALL)[1]
 #: Stricter than nginx's default of 60 s, so that the test need not wait that long.
@@ -80,6 +82,19 @@ def test_an_idle_stream_outlasts_the_read_timeout_and_is_not_buffered(url):
             assert next(lines)["type"] == "progress"
         put(url, "/idle", "blue")
         assert next(line for line in lines if line["type"] == "events")["events"][0]["text"] == "blue"
+
+
+def test_the_client_multiplexes_through_it(url):
+    async def main():
+        async with asyncio_client(url.removeprefix("http://"), max_plain_waits=1) as client:
+            watches = [client.watch(key="/a") for _ in range(3)]
+            for watch in watches:
+                await anext(watch)
+            revision = await client.put("/a", b"")
+            for watch in watches:
+                assert (await anext(line async for line in watch if hasattr(line, "events"))).revision == revision
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
 
 
 def test_a_browser_resumes_at_another_member_and_misses_nothing(browser, url, cell, api_ports):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Callable
 from typing import NamedTuple
 
 from znoded.tree.acl import Acls, Identities
@@ -11,6 +12,13 @@ from znoded.tree.znode import version_of
 
 CONTENDER_BYTES = 16
 REQUEST_BYTES = 4
+
+#: Called when a contender is in the queue and has to wait.
+OnWait = Callable[[], None]
+
+
+def nothing() -> None:
+    """The `OnWait` of a caller that does not care."""
 
 
 class Wish(NamedTuple):
@@ -26,6 +34,7 @@ class Wish(NamedTuple):
     acl: Acls | None
     identities: Identities
     asked_at: int | None
+    on_wait: OnWait = nothing
 
 
 class Attempt:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from znoded.api import errors
@@ -11,7 +12,6 @@ from znoded.api.waiting import PATIENCE_S, WAKE_LANE, Waiting
 from znoded.http.reads import READ_LANE, Reads
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
-from znoded.net.http import LimitedRequest
 from znoded.net.reactor_types import Reactor
 from znoded.net.scheduled import scheduled
 from znoded.server.availability import Availability
@@ -44,7 +44,7 @@ class TenantRules(Protocol):
 
     def charge_root_range(self, items: list[Fields], identities: Identities) -> None: ...
 
-    def count_stream(self, path: bytes, request: LimitedRequest) -> None: ...
+    def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None: ...
 
     def explained(self, error: errors.ApiError) -> errors.ApiError: ...
 
@@ -115,12 +115,12 @@ class Backend:
         with named_errors():
             await self.reads.barrier(PATIENCE_S, lane=lane)
 
-    async def require_session(self, session_id: int) -> None:
+    async def require_session(self, session_id: int, lane: str = WAKE_LANE) -> None:
         """Return when the leader has confirmed that the session lives, and has all reports of it from here.
 
         Raises session_expired, not_leader and outcome_unknown.
         """
-        await self.fresh(WAKE_LANE)  # a keep-alive does not wait behind other clients' reads
+        await self.fresh(lane)
         if (live := self.state.sessions.get(session_id)) is not None:
             # A standalone server has no read index to wait for, and may be writing the expiry.
             await self.waiting.until(lambda: not live.closing or session_id not in self.tree.sessions)

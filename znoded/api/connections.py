@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from twisted.python.failure import Failure
 
+from znoded.api.backpressure import Unread
+from znoded.api.lines import Form
+from znoded.api.multiplexer import Multiplexer
+from znoded.api.sink import StreamSink
 from znoded.net.http import DONE, LimitedChannel, LimitedRequest, Refusal
 
 if TYPE_CHECKING:
     from znoded.api.site import ApiSite
+    from znoded.api.streams import Stream
 
 
 class ApiChannel(LimitedChannel):
@@ -20,6 +25,20 @@ class ApiChannel(LimitedChannel):
     #: Of its answers that it has not read yet; some of it may have left.
     _unread_bytes = 0
     _is_draining = False
+    _multiplexer: Multiplexer | None = None
+
+    def multiplex(self, request: ApiRequest) -> None:
+        """Answer `request` with the upgrade. All further input is frames."""
+        self._multiplexer = Multiplexer(request)
+
+    def _advance(self, at_once: bool = False) -> None:
+        if self._multiplexer is None:
+            super()._advance(at_once)
+        elif self._input:
+            data, self._input = self._input, b""
+            self._multiplexer.received(data)
+        else:
+            self._multiplexer.advance()
 
     def written(self, size_bytes: int) -> None:
         """So much of an answer was written; who does not read it owes it. What is small enough, the transport takes."""
@@ -47,7 +66,9 @@ class ApiChannel(LimitedChannel):
     def close_when_answered(self) -> None:
         """For a drain: close after the current request. A stream or a wait for a lock ends with `stopping`."""
         self._is_draining = True
-        if not self.has_input:
+        if self._multiplexer is not None:
+            self._multiplexer.drain()
+        elif not self.has_input:
             self.loseConnection()
         elif self.requests:
             self.persistent = 0
@@ -78,8 +99,44 @@ class ApiChannel(LimitedChannel):
 
 
 class ApiRequest(LimitedRequest):
-    """One request."""
+    """A `Call` that has its connection to itself."""
 
     channel: ApiChannel
-    #: Ends it with the error `stopping`; set if its answer can take any time.
     interrupt: Callable[[], None] | None = None
+
+    if TYPE_CHECKING:  # Twisted has no types for these
+        clientproto: bytes
+        transport: Any
+
+    def on_end(self, act: Callable[[], object]) -> None:
+        self.notifyFinish().addBoth(lambda _result: act())
+
+    def reserve(self) -> None:
+        """Its connection is counted already."""
+
+    def park(self) -> None:
+        """No other call waits for it."""
+
+    def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
+        if self.is_gone:
+            return
+        self.setResponseCode(status)
+        if form is None:
+            self.setHeader(b"content-type", b"application/json")
+            self.setHeader(b"x-content-type-options", b"nosniff")
+            self.setHeader(b"cache-control", b"no-store")
+        else:
+            self._set_stream_headers(form)
+        self.setHeader(b"content-length", b"%d" % len(body))
+        self.write(body)
+        self.finish()
+
+    def begin(self, form: Form, stream: Stream, unread: Unread) -> None:
+        self._set_stream_headers(form)
+        stream.open(StreamSink(self, stream, unread))
+
+    def _set_stream_headers(self, form: Form) -> None:
+        self.setHeader(b"content-type", form.content_type)
+        self.setHeader(b"cache-control", b"no-store")
+        self.setHeader(b"connection", b"close")
+        self.setHeader(b"x-accel-buffering", b"no")  # nginx passes each line on at once

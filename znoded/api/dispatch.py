@@ -13,8 +13,10 @@ from twisted.logger import Logger
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
+from znoded import multiplex
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
+from znoded.api.calls import STREAMS, WAITS, Call
 from znoded.api.connections import ApiRequest
 from znoded.api.identity import identities_of
 from znoded.api.items import Fields, with_text
@@ -24,7 +26,6 @@ from znoded.api.observers import LeaderStream
 from znoded.api.operations import Operations
 from znoded.api.request import asked_of, form_of, hosts_of, last_event_id
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, Schema
-from znoded.api.sink import StreamSink
 from znoded.api.streams import Stream, WatchStream
 from znoded.net.hosts import is_known
 from znoded.tree.acl import Identities
@@ -38,9 +39,6 @@ log = Logger()
 SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"
 #: Ends the operationId of the GET form of a read, which is the same operation as its POST form.
 BY_QUERY = "_by_query"
-#: The operations that wait for as long as their client says.
-WAITS = ("lock_acquire", "election_campaign")
-STREAMS = ("watch", "election_observe")
 
 
 class Api(Resource):
@@ -55,7 +53,7 @@ class Api(Resource):
         self._feed = site.feed
         self._locks = site.locks
         operations, lock_operations = Operations(self._backend), LockOperations(self._backend, self._locks)
-        by_id = {"openapi": self._openapi, "watch": self._watch, "election_observe": self._observe}
+        by_id = {"openapi": _openapi, "multiplex": _multiplex, "watch": self._watch, "election_observe": self._observe}
         self._routes: dict[str, dict[str, Schema]] = {}
         self._acts: dict[str, Any] = {}
         for path, methods in DOCUMENT["paths"].items():
@@ -69,32 +67,41 @@ class Api(Resource):
 
     def render(self, request: ApiRequest) -> Any:
         """Answer any request, whatever its method."""
-        config = self._backend.state.config
+        names = self._backend.state.config.api.hosts
+        if is_known(hosts_of(request, bool(names)), names, request.getHost()):
+            self.serve(request)
+        else:
+            self.refuse(request, NO_OPERATION, {}, errors.wrong_host())
+        return NOT_DONE_YET
+
+    def serve(self, request: Call) -> None:
+        """Check a call, and begin to answer it."""
         operation = NO_OPERATION
         try:
-            hosts = hosts_of(request, bool(config.api.hosts))
-            if not is_known(hosts, config.api.hosts, request.getHost()):
-                raise errors.wrong_host()
             described = self._route(request)
             operation = described["operationId"].removesuffix(BY_QUERY)
-            if operation == "openapi":
+            identities = () if operation == "openapi" else self.identities(request)
+            if operation in ("openapi", "multiplex"):
+                self._acts[operation](request)
                 self._count(operation, SUCCESS)
-                return self._openapi(request)
-            identities = self.identities(request)
+                return
             asked = asked_of(request, described)
+            if operation in WAITS or operation in STREAMS:
+                request.reserve()
         except errors.ApiError as error:
             self._count(operation, error.code)
-            return _reply_error(request, error)
+            _reply_error(request, error)
+            return
         answering: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, asked, identities))
+        if answering.called:
+            return
         self._site.answering[answering] = None
         answering.addCallback(lambda _none: self._site.answering.pop(answering))
         if operation in WAITS:
             request.interrupt = answering.cancel
-        if not request.finished:
-            request.on_gone(answering.cancel)
-        return NOT_DONE_YET
+        request.on_gone(answering.cancel)
 
-    def identities(self, request: ApiRequest) -> Identities:
+    def identities(self, request: Call) -> Identities:
         """Who sent a request. Raises auth_failed."""
         state, host = self._backend.state, request.channel.host
         certified = certificate_identities(request.transport, state.config.auth) if state.config.api.tls else ()
@@ -108,8 +115,8 @@ class Api(Resource):
     def _count(self, operation: str, result: str) -> None:
         self._site.requests[operation, result] += 1
 
-    def _route(self, request: ApiRequest) -> Schema:
-        path = request.path.decode()
+    def _route(self, request: Call) -> Schema:
+        path = request.path.decode(errors="replace")
         methods = self._routes.get(path)
         if methods is None:
             raise errors.no_such_page(path)
@@ -120,11 +127,7 @@ class Api(Resource):
             raise errors.no_such_method(method, allowed)
         return methods[method]
 
-    def _openapi(self, request: ApiRequest) -> bytes:
-        """The document, whoever asks for it."""
-        return _reply(request, DOCUMENT_BYTES)
-
-    async def answer(self, request: ApiRequest, operation: str, asked: Fields, identities: Identities) -> None:
+    async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
         """Carry it out and answer. It is cancelled when its client is gone, or the member stops."""
         act = self._acts[operation]
         try:
@@ -133,12 +136,12 @@ class Api(Resource):
             if operation in STREAMS:
                 await act(request, asked, identities)
             else:
-                answer = await act(asked, identities)
+                answer = await (act(asked, identities, request.park) if operation in WAITS else act(asked, identities))
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
                     self._backend.tenants.charge_root_range(answer["items"], identities)
                 if asked.get("with_text"):
                     answer = with_text(answer)
-                _finish(request, _reply(request, json.dumps(answer).encode() + b"\n"))
+                request.reply(200, json.dumps(answer).encode() + b"\n")
             self._count(operation, SUCCESS)
             return
         except errors.ApiError as refusal:
@@ -150,21 +153,18 @@ class Api(Resource):
             error = errors.internal()
         self.refuse(request, operation, asked, error)
 
-    def refuse(self, request: ApiRequest, operation: str, asked: Fields, error: errors.ApiError) -> None:
+    def refuse(self, request: Call, operation: str, asked: Fields, error: errors.ApiError) -> None:
         """Answer with an error."""
         self._count(operation, CLIENT_GONE if request.is_gone else error.code)
-        if request.is_gone:
-            return
         if operation in STREAMS and _is_browser_to_retry(request, asked, error):
             form = form_of(request, asked)._replace(is_chunked=False)
-            _set_stream_headers(request, form)
-            _finish(request, line(form, "error", {"error": error.body}))
+            request.reply(200, line(form, "error", {"error": error.body}), form)
         else:
-            _finish(request, _reply_error(request, error))
+            _reply_error(request, error)
 
     # ---- streams
 
-    async def _watch(self, request: ApiRequest, asked: Fields, identities: Identities) -> None:
+    async def _watch(self, request: Call, asked: Fields, identities: Identities) -> None:
         if ("key" in asked) == ("prefix" in asked):
             raise errors.bad_request("give either key or prefix", "key")
         path = (asked["prefix"] if "prefix" in asked else asked["key"]).encode()
@@ -180,55 +180,47 @@ class Api(Resource):
         if after is not None and self._backend.state.tree.jumps.is_lost(after):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
         form = form_of(request, asked)
-        self._backend.tenants.count_stream(path, request)
+        self._backend.tenants.count_stream(path, request.on_end)
         self._begin(request, form, WatchStream(self._feed, form, path, "prefix" in asked, after, identities))
 
-    async def _observe(self, request: ApiRequest, asked: Fields, identities: Identities) -> None:
+    async def _observe(self, request: Call, asked: Fields, identities: Identities) -> None:
         election = asked["election"].encode()
         await self._backend.fresh()
         await self._locks.queues.of(election)  # so that it is known when the stream begins
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
-        self._backend.tenants.count_stream(election, request)
+        self._backend.tenants.count_stream(election, request.on_end)
         self._begin(request, form, LeaderStream(self._feed, self._locks, form, election, identities))
 
-    def _begin(self, request: ApiRequest, form: Form, stream: Stream) -> None:
-        _set_stream_headers(request, form)
-        request.notifyFinish().addBoth(lambda _gone: stream.end())
+    def _begin(self, request: Call, form: Form, stream: Stream) -> None:
+        request.on_end(stream.end)
         request.interrupt = lambda: stream.end(errors.stopping())
-        stream.open(StreamSink(request, stream, self._feed.unread))
+        request.begin(form, stream, self._feed.unread)
 
 
-def _is_browser_to_retry(request: ApiRequest, asked: Fields, error: errors.ApiError) -> bool:
+def _openapi(request: Call) -> None:
+    """The document, whoever asks for it."""
+    request.reply(200, DOCUMENT_BYTES)
+
+
+def _multiplex(request: Call) -> None:
+    """Switch the connection to frames. A page in a browser cannot send this header."""
+    if not isinstance(request, ApiRequest) or request.getHeader(b"upgrade") != multiplex.PROTOCOL.encode():
+        raise errors.bad_request(
+            f"the header Upgrade must be {multiplex.PROTOCOL}; a proxy has to pass it on", "Upgrade"
+        )
+    request.channel.multiplex(request)
+
+
+def _is_browser_to_retry(request: Call, asked: Fields, error: errors.ApiError) -> bool:
     """An EventSource gives up for good on any status but 200, so a temporary error must reach it as an event."""
     is_resuming = form_of(request, asked).is_sse and last_event_id(request) is not None
     return is_resuming and error.status in (429, 503)
 
 
-def _set_stream_headers(request: ApiRequest, form: Form) -> None:
-    request.setHeader(b"content-type", form.content_type)
-    request.setHeader(b"cache-control", b"no-store")
-    request.setHeader(b"connection", b"close")
-    request.setHeader(b"x-accel-buffering", b"no")  # nginx passes each line on at once
-
-
-def _reply(request: ApiRequest, body: bytes) -> bytes:
-    request.setHeader(b"content-type", b"application/json")
-    request.setHeader(b"x-content-type-options", b"nosniff")
-    request.setHeader(b"cache-control", b"no-store")
-    return body
-
-
-def _reply_error(request: ApiRequest, error: errors.ApiError) -> bytes:
-    request.setResponseCode(error.status)
+def _reply_error(request: Call, error: errors.ApiError) -> None:
     if isinstance(wait_ms := error.body.get("retry_after_ms"), int):
         request.setHeader(b"retry-after", b"%d" % -(-wait_ms // 1000))
     if error.status == 401:
         request.setHeader(b"www-authenticate", b'Basic realm="znoded"')
-    return _reply(request, json.dumps({"error": error.body}).encode() + b"\n")
-
-
-def _finish(request: ApiRequest, body: bytes) -> None:
-    request.setHeader(b"content-length", str(len(body)).encode())
-    request.write(body)
-    request.finish()
+    request.reply(error.status, error.encoded)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import Callable
 
@@ -21,12 +22,22 @@ class ApiError(Exception):
         """Its name."""
         return str(self.body["code"])
 
+    @property
+    def encoded(self) -> bytes:
+        """The body of the response."""
+        return json.dumps({"error": self.body}).encode() + b"\n"
+
 
 def bad_request(message: str, field: str = "") -> ApiError:
     """The request is not one of those that the document describes."""
     return ApiError(
         "bad_request", 400, message, "Correct the request: /v1/openapi.json describes each one.", field=field
     )
+
+
+def line_too_long() -> ApiError:
+    """The target of a request, or a header, is over the limit."""
+    return bad_request("the URL or a header is longer than 16 KiB; send a long path by POST")
 
 
 def no_such_page(path: str) -> ApiError:
@@ -81,6 +92,13 @@ def not_leader() -> ApiError:
     message = "this member has no leader (election, lost quorum or network partition)"
     action = 'Retry, or use another member. Possibly stale reads work with "consistency": "serializable".'
     return ApiError("not_leader", 503, message, action)
+
+
+def withdrawn() -> ApiError:
+    """A call was interrupted or cancelled, and has left no contender of its own in a queue."""
+    error = stopping()
+    error.body["withdrawn"] = True
+    return error
 
 
 def access_changed() -> ApiError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from znoded.api.attempts import Wish, new_contender
+from znoded.api.attempts import OnWait, Wish, new_contender, nothing
 from znoded.api.backend import Backend
 from znoded.api.items import Fields, acl_of, bytes_of, text_of
 from znoded.api.locks import Locks
@@ -25,20 +25,20 @@ class LockOperations:
         self._sessions = Sessions(backend)
         self._locks = locks
 
-    async def lock_acquire(self, asked: Fields, identities: Identities) -> Fields:
+    async def lock_acquire(self, asked: Fields, identities: Identities, on_wait: OnWait = nothing) -> Fields:
         """Wait for a lock."""
-        return await self._acquire(asked, asked["lock"], "token", identities)
+        return await self._acquire(asked, asked["lock"], "token", identities, on_wait)
 
-    async def election_campaign(self, asked: Fields, identities: Identities) -> Fields:
+    async def election_campaign(self, asked: Fields, identities: Identities, on_wait: OnWait = nothing) -> Fields:
         """Wait to be elected: an election is a lock whose token is the epoch."""
-        return await self._acquire(asked, asked["election"], "epoch", identities)
+        return await self._acquire(asked, asked["election"], "epoch", identities, on_wait)
 
-    async def _acquire(self, asked: Fields, lock: str, called: str, identities: Identities) -> Fields:
+    async def _acquire(self, asked: Fields, lock: str, called: str, identities: Identities, on_wait: OnWait) -> Fields:
         asked_at = self._backend.revision if "contender" in asked else None
         session = await self._sessions.opened_by(asked["session"])
         contender = asked["contender"].encode() if "contender" in asked else new_contender()
         acl, value = acl_of(asked.get("acl")), bytes_of(asked)
-        wish = Wish(lock.encode(), session, contender, value, acl, identities, asked_at)
+        wish = Wish(lock.encode(), session, contender, value, acl, identities, asked_at, on_wait)
         held = await self._locks.acquire(wish, asked["timeout_ms"] / 1000)
         told = {called: held.token, "key": text_of(held.path), "contender": contender.decode()}
         return {**told, **after_barrier(self._backend)}

@@ -8,6 +8,8 @@ whatever recipe made it, in the order of creation; the revision of that is its f
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from itertools import islice
 
 from twisted.internet.defer import CancelledError
@@ -16,11 +18,13 @@ from znoded.api import errors
 from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import Fields, session_id_of, text_of, value_of
-from znoded.api.queues import Contender, Queues, contender_of
+from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
 from znoded.api.waiting import shielded
-from znoded.jute.ops import CreateFlags, EventType
+from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.contenders import is_shared
+from znoded.tree.history.block import DELETED
+from znoded.tree.history.history import CATCH_UP_BYTES
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import Session
@@ -79,7 +83,9 @@ class Locks:
                 await self._delete(path, token, wish.identities)
             return held
         except CancelledError:
-            self._backend.waiting.spawn(self._withdraw(attempt))
+            withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
+            if await self._backend.waiting.for_work(withdrawing, WITHDRAW_PATIENCE_S) and not attempt.may_be_in_line:
+                raise errors.withdrawn() from None
             raise
         except Exception as error:
             withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
@@ -100,10 +106,20 @@ class Locks:
         The client may have had the lock by another request, and given it back, while this one was held up.
         """
         wish = attempt.wish
-        changes = None if wish.asked_at is None else self._backend.history.since(wish.asked_at, [wish.lock])
-        gone = (path for _, event, path, _ in changes or () if event == EventType.NODE_DELETED)
-        if any(path.startswith(attempt.prefix) for path in gone):
+        if wish.asked_at is not None and self._has_gone(attempt, wish.asked_at):
             raise errors.superseded(text_of(wish.lock))
+
+    def _has_gone(self, attempt: Attempt, after: int) -> bool:
+        history = self._backend.history
+        if after < history.oldest:
+            return False
+        with suppress(Unreadable):
+            for block in map(history.block, history.blocks_about([attempt.wish.lock], after, CATCH_UP_BYTES) or ()):
+                place = block.first_after(after) - 1
+                while (place := block.kinds.find(DELETED, place + 1)) >= 0:
+                    if block.paths[place].startswith(attempt.prefix):
+                        return True
+        return False
 
     async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
         """Write what puts a contender of the attempt in line, or makes it one of the attempt."""
@@ -161,6 +177,7 @@ class Locks:
                 continue
             is_confirmed = False
             left_s = deadline_s - self._backend.reactor.seconds()
+            wish.on_wait()
             self.waiting_count += 1
             try:
                 is_any_gone = await self._backend.waiting.until_any_gone((ahead.path, own.path), left_s)
@@ -173,18 +190,20 @@ class Locks:
     def _named(self, attempt: Attempt) -> list[bytes]:
         """The contenders of this session and name, whichever request they belong to, in their order."""
         nodes = self._backend.tree.nodes
-        named = [
-            path
-            for path in self._ephemerals(attempt.wish.lock, attempt.wish.session.id)
-            if path.startswith(attempt.prefix)
-        ]
+        wish = attempt.wish
+        found = self._ephemerals(wish.lock, wish.session.id, lambda queue: queue.named(wish.contender))
+        named = [path for path in found if path.startswith(attempt.prefix)]
         return sorted(named, key=lambda path: (czxid_of(nodes[path]), path))
 
-    def _ephemerals(self, lock: bytes, session_id: int) -> list[bytes]:
-        """The children of the lock's path that go with this session."""
+    def _ephemerals(self, lock: bytes, session_id: int, look_up: Callable[[Queue], Collection[bytes]]) -> list[bytes]:
+        """The children of the lock's path that go with this session; of many, at least those that `look_up` finds."""
         session = self._backend.tree.sessions.get(session_id)
-        paths = () if session is None else session.ephemerals or ()
-        return [path for path in paths if parent_of(path) == lock]
+        ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
+        children = self._backend.tree.children.get(lock, ())
+        paths = min(ephemerals, children, key=len)
+        if len(paths) > SHORT and (queue := self.queues.now(lock)) is not None:
+            paths = look_up(queue)
+        return [path for path in paths if path in ephemerals and path in children]
 
     def _own(self, attempt: Attempt) -> list[bytes]:
         """Those that belong to this request: several, after a write whose outcome was unknown."""
@@ -218,6 +237,7 @@ class Locks:
                 for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
                     await self._delete(path, czxid_of(node), wish.identities, version_of(node))
                 if not self._withdrawable(attempt) and not attempt.is_taking:
+                    attempt.may_be_in_line = bool(attempt.maybe_held)
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
@@ -230,7 +250,8 @@ class Locks:
         """Take away the session's contender with this token: whether it was there."""
         await self._backend.fresh()
         nodes = self._backend.tree.nodes
-        found = [contender_of(path, nodes[path]) for path in self._ephemerals(lock, session.id)]
+        paths = self._ephemerals(lock, session.id, lambda queue: queue.with_token(token))
+        found = [contender_of(path, nodes[path]) for path in paths]
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
 

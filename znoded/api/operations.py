@@ -21,6 +21,8 @@ from znoded.tree.history.history import PastNode
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import parsed_stat
 
+#: The scheduler's lane in which a keep-alive waits behind neither reads nor lock waiters.
+KEEP_ALIVE_LANE = "API keep-alives"
 LINEARIZABLE = "linearizable"
 PAST = "past"
 SLICE_KEYS = 200
@@ -52,7 +54,7 @@ class Operations:
     async def session_keepalive(self, asked: Fields, identities: Identities) -> Fields:
         """Hear of it, and answer when the leader has: whoever is answered has its full timeout."""
         session = await self._sessions.opened_by(asked["session"])
-        await self._backend.require_session(session.id)
+        await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
         return {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms, **after_barrier(self._backend)}
 
     async def session_close(self, asked: Fields, identities: Identities) -> Fields:

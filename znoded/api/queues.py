@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 from twisted.internet.defer import DeferredLock
@@ -26,9 +27,11 @@ from znoded.tree.znode import czxid_of, pzxid_of
 #: In the name of the second znode that a contender of `znoded.recipes` has in line, for Curator to order.
 SECOND_ZNODE = b"__lock-"
 #: A lock with so many children is looked through for each question.
+SHORT = 32
+#: One with so many is looked through at once, and one with more in slices.
 NARROW = 1_000
-#: Of so many locks with more the lines are kept.
-QUEUES = 4
+#: So many lines are kept, and so many of them may be longer than NARROW.
+QUEUES, WIDE_QUEUES = 256, 4
 #: Changes looked at in one turn.
 CHANGES = 500
 
@@ -60,6 +63,8 @@ class Queue:
         self.whole_from = whole_from
         self._contenders = contenders
         self._second_count = second_count
+        #: The paths by the first part of their names, from when they are first asked for.
+        self._by_name: dict[bytes, dict[bytes, None]] | None = None
 
     def __len__(self) -> int:
         """How many stand in line, however many znodes they have there."""
@@ -79,6 +84,31 @@ class Queue:
         place = bisect_left(self._contenders, contender)
         return self._contenders[place - 1] if place else None
 
+    def with_token(self, token: int) -> list[bytes]:
+        """The paths of those that were created at this revision."""
+        begin, end = (bisect_left(self._contenders, (each,)) for each in (token, token + 1))
+        return [contender.path for contender in self._contenders[begin:end]]
+
+    def named(self, name: bytes) -> list[bytes]:
+        """The paths of those that the API has queued for this `contender`."""
+        if self._by_name is None:
+            self._by_name = {}
+            for contender in self._contenders:
+                self._index(contender.path, True)
+        return list(self._by_name.get(name, ()))
+
+    def _index(self, path: bytes, is_there: bool) -> None:
+        if self._by_name is None:
+            return
+        name = path.rpartition(b"/")[2].partition(b"-")[0]
+        paths = self._by_name.setdefault(name, {})
+        if is_there:
+            paths[path] = None
+        else:
+            paths.pop(path, None)
+        if not paths:
+            del self._by_name[name]
+
     def apply(self, changes: Iterable[Change]) -> None:
         """Bring it up to date with what has changed after its revision."""
         for change in changes:
@@ -86,6 +116,7 @@ class Queue:
             contender = self._changed(change)
             if contender is None:
                 continue
+            self._index(contender.path, change.kind == ChangeKind.CREATED)
             if change.kind == ChangeKind.CREATED:
                 insort(self._contenders, contender)
                 self._second_count += contender.is_second
@@ -108,6 +139,7 @@ class Queues:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._kept: OrderedDict[bytes, Queue] = OrderedDict()
+        self._divergences = backend.state.divergences
         self._scanning = DeferredLock()
 
     async def of(self, lock: bytes) -> Queue:
@@ -128,15 +160,49 @@ class Queues:
     def now(self, lock: bytes) -> Queue | None:
         """The same, if it is known without a long look."""
         tree: Tree = self._backend.tree
+        if self._divergences != self._backend.state.divergences:  # a repair changes the tree without a revision
+            self._divergences = self._backend.state.divergences
+            self._kept.clear()
         children = tree.children.get(lock, {})
-        if len(children) <= NARROW:
-            contenders = sorted(self._contenders(children, tree.zxid))
-            return Queue(lock, tree.zxid, tree.zxid, contenders, _second_count(contenders))
-        queue = self._kept.get(lock)
-        if queue is None or queue.revision < pzxid_of(tree.nodes[lock]):
+        queue = self._kept.get(lock) if len(children) > SHORT else None
+        if queue is not None and self._catch_up(queue):
+            self._kept.move_to_end(lock)
+            return queue
+        if len(children) > NARROW:
             return None
-        self._kept.move_to_end(lock)
+        contenders = sorted(self._contenders(children, tree.zxid))
+        queue = Queue(lock, tree.zxid, tree.zxid, contenders, _second_count(contenders))
+        if len(children) > SHORT:
+            self._keep(queue)
         return queue
+
+    def _catch_up(self, queue: Queue) -> bool:
+        """Bring a kept line up to date if it is only a little behind: whether it is up to date."""
+        tree: Tree = self._backend.tree
+        changed = pzxid_of(tree.nodes[queue.lock])
+        if queue.revision < changed <= queue.revision + CHANGES:
+            with suppress(Unreadable):
+                queue.apply(self._changes(queue))
+        return queue.revision >= changed
+
+    def _changes(self, queue: Queue) -> list[Change]:
+        """The next changes for a kept line; none if a new look is needed, or is less work. Raises Unreadable."""
+        tree: Tree = self._backend.tree
+        is_in_history = queue.revision >= tree.moves.oldest_revision(queue.lock)
+        if not is_in_history or tree.zxid - queue.revision > len(tree.children.get(queue.lock, ())):
+            return []
+        try:
+            return self._backend.history.changes(queue.revision, tree.zxid, CHANGES)
+        except Compacted:
+            return []  # the state was replaced by another member's
+
+    def _keep(self, queue: Queue) -> None:
+        self._kept[queue.lock] = queue
+        self._kept.move_to_end(queue.lock)
+        for lock in [lock for lock, kept in self._kept.items() if len(kept) > NARROW][:-WIDE_QUEUES]:
+            del self._kept[lock]
+        if len(self._kept) > QUEUES:
+            self._kept.popitem(last=False)
 
     def first_now(self, lock: bytes) -> Contender | None:
         """Who is first, if that is known without a long look: whoever was first is it until it is gone."""
@@ -151,12 +217,9 @@ class Queues:
         """Go on with the kept line towards what there is now, or look anew if that is less to do."""
         tree: Tree = self._backend.tree
         queue = self._kept.get(lock)
-        is_in_history = queue is not None and queue.revision >= tree.moves.oldest_revision(lock)
-        if queue is not None and is_in_history and tree.zxid - queue.revision <= len(tree.children.get(lock, ())):
+        if queue is not None:
             try:
-                changes = self._backend.history.changes(queue.revision, tree.zxid, CHANGES)
-            except Compacted:
-                changes = []  # the state was replaced by another member's
+                changes = self._changes(queue)
             except Unreadable:
                 raise errors.busy() from None
             if changes:
@@ -174,9 +237,7 @@ class Queues:
 
         found = await self._backend.reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
         whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
-        self._kept[lock] = Queue(lock, revision, whole_from, found, second_count)
-        if len(self._kept) > QUEUES:
-            self._kept.popitem(last=False)
+        self._keep(Queue(lock, revision, whole_from, found, second_count))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
         """Those of the paths that stand in line, but for what came after the revision."""

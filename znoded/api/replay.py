@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -17,6 +17,8 @@ from znoded.tree.tree import Tree
 #: Changes looked at for one portion, and the bytes after which it is complete earlier.
 CHANGES = 500
 PORTION_BYTES = 1024 * 1024
+#: For one portion, so many blocks of the history are searched for a watched change. So many changes are read there.
+SEARCHED_BLOCKS, SPARSE_CHANGES = 16, 16
 #: Portions that are kept for the next stream.
 PORTIONS = 8
 
@@ -66,10 +68,28 @@ class Past:
         _, portion = self._portions.popitem(last=False)
         self._unread.release(portion.data)
 
+    def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
+        """A revision up to which nothing that is watched has changed.
+
+        After a failover thousands of streams catch up, each on a key of its own, and cannot all decode every change.
+        """
+        history, skipped = self._tree.history, after
+        for block in islice(history.blocks_after(after), SEARCHED_BLOCKS) if after >= history.oldest else ():
+            start = block.first_after(after)
+            paths = block.paths[start : block.first_after(up_to)]
+            if group.path in b"".join(paths):
+                for place, path in enumerate(paths, start):
+                    if group.watches(path):
+                        return block.revisions[place] - 1
+            if paths:
+                skipped = block.revisions[start + len(paths) - 1] - 1  # it may go on in the next block
+        return skipped
+
     def _made(self, group: Group, identities: Identities, after: int, up_to: int) -> tuple[Portion, bool]:
         """A portion, and whether all identities are told the same in it."""
         with named_errors():
-            changes = self._tree.history.changes(after, up_to, CHANGES)
+            begin = self._skip_unwatched(group, after, up_to)
+            changes = self._tree.history.changes(begin, up_to, CHANGES if begin == after else SPARSE_CHANGES)
         reached = up_to
         lines: list[bytes] = []
         lines_bytes = 0

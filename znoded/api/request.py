@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from znoded.api import errors
+from znoded.api.calls import Call
 from znoded.api.items import Fields
 from znoded.api.lines import SSE_TYPE, Form
 from znoded.api.schema import Schema, check, resolved
@@ -16,7 +17,7 @@ from znoded.net.http import LimitedRequest
 COMMAS_MOST = 100_000
 
 
-def asked_of(request: LimitedRequest, described: Schema) -> Fields:
+def asked_of(request: Call, described: Schema) -> Fields:
     """The fields of a request, checked. Raises bad_request."""
     if "requestBody" not in described:
         return _checked_query(request, described.get("parameters", ()))
@@ -39,7 +40,7 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(f"{name} is not JSON")
 
 
-def _checked_query(request: LimitedRequest, parameters: Any) -> Fields:
+def _checked_query(request: Call, parameters: Any) -> Fields:
     schemas: Mapping[str, Schema] = {parameter["name"]: parameter for parameter in parameters}
     fields: Fields = {}
     for raw_name, values in request.query.items():
@@ -73,13 +74,13 @@ def _typed(kind: str, text: str) -> object:
     return text
 
 
-def last_event_id(request: LimitedRequest) -> int | None:
+def last_event_id(request: Call) -> int | None:
     """Where a browser goes on, by itself."""
     text: bytes = request.getHeader(b"last-event-id") or b""
     return int(text) if text.isdigit() and len(text) < 20 else None
 
 
-def form_of(request: LimitedRequest, asked: Fields) -> Form:
+def form_of(request: Call, asked: Fields) -> Form:
     """NDJSON, or server-sent events if the Accept header asks for them."""
     accept: bytes = request.getHeader(b"accept") or b""
     return Form(SSE_TYPE in accept, asked["with_text"], request.clientproto == b"HTTP/1.1")

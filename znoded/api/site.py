@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from typing import Any
 
@@ -16,6 +15,7 @@ from znoded.api.connections import ApiChannel, ApiRequest
 from znoded.api.dispatch import NO_OPERATION, Api
 from znoded.api.feed import Feed
 from znoded.api.locks import Locks
+from znoded.api.multiplexer import Reservations
 from znoded.net.balancers import Balancers
 from znoded.net.http import LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
@@ -41,6 +41,7 @@ class ApiSite(LimitedSite):
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
+        self.reservations = Reservations()
         #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
         self.requests: Counter[tuple[str, str]] = Counter()
         self.answering: dict[Deferred[Any], None] = {}
@@ -101,10 +102,14 @@ class ApiSite(LimitedSite):
         if refusal is Refusal.BAD_TARGET:
             error = errors.bad_request(why)
         elif refusal is Refusal.LINE_TOO_LONG:
-            error = errors.bad_request("the URL or a header is longer than 16 KiB; send a long path by POST")
+            error = errors.line_too_long()
         else:
             error = errors.busy() if refusal is Refusal.BUSY else errors.value_too_large(self.value_limit_bytes)
         if refusal is Refusal.BODY_TOO_LARGE:
             self.backend.limiter.hit("frame_bytes", channel.host, "an API request is refused")
+        self.count_refusal(error)
+        return error.status, error.code, error.encoded
+
+    def count_refusal(self, error: errors.ApiError) -> None:
+        """A request reached no handler."""
         self.requests[NO_OPERATION, error.code] += 1
-        return error.status, error.code, json.dumps({"error": error.body}).encode() + b"\n"

@@ -10,6 +10,7 @@ from znoded.client.locks import Held
 from znoded.client.sessions import Session
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
+from znoded.forks import ForkError
 
 __all__ = [
     "ApiError",
@@ -19,6 +20,7 @@ __all__ = [
     "Committed",
     "Event",
     "Events",
+    "ForkError",
     "Held",
     "Item",
     "Leader",

@@ -8,8 +8,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from znoded.client.client import Client
-from znoded.client.io import is_readable, keep_alive
+from znoded.client.connections import PLAIN_WAITS
 from znoded.client.members import Members
+from znoded.client.sockets import Descriptor
 
 T = TypeVar("T")
 
@@ -22,23 +23,32 @@ class AsyncioStream:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
+        self._loop = asyncio.get_running_loop()
+        if writer.is_closing():
+            raise ConnectionError("the connection is closed")
+        self._descriptor = Descriptor(writer.get_extra_info("socket").fileno)
+
+    @property
+    def _is_usable(self) -> bool:
+        return not (self._descriptor.origin.is_inherited or self._loop.is_closed() or self._writer.is_closing())
 
     async def read(self) -> bytes:
         """Some bytes; none when the peer closed it."""
         return await self._reader.read(READ_BYTES)
 
-    async def write(self, data: bytes) -> None:
-        """Send all of them."""
-        self._writer.write(data)
-        await self._writer.drain()
+    def write(self, data: bytes) -> None:
+        """Send them, or queue them."""
+        if self._is_usable:
+            self._writer.write(data)
 
     def is_closed(self) -> bool:
-        """Whether the peer closed it."""
-        return self._writer.is_closing() or is_readable(self._writer.get_extra_info("socket").fileno())
+        """Whether the peer closed it, or its loop is not the one that runs."""
+        return not self._is_usable or self._loop is not asyncio.get_running_loop() or self._descriptor.is_readable()
 
     def close(self) -> None:
-        """Give it up."""
-        self._writer.close()
+        """Give it up, without waiting for a peer that may not read."""
+        if self._is_usable:
+            self._writer.transport.abort()
 
 
 class AsyncioIo:
@@ -49,9 +59,7 @@ class AsyncioIo:
 
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None) -> AsyncioStream:
         """A connection."""
-        reader, writer = await asyncio.open_connection(host, port, ssl=tls)
-        keep_alive(writer.get_extra_info("socket").fileno())
-        return AsyncioStream(reader, writer)
+        return AsyncioStream(*await asyncio.open_connection(host, port, ssl=tls))
 
     async def sleep(self, time_s: float) -> None:
         """Return after so long."""
@@ -78,6 +86,10 @@ class AsyncioIo:
 
         return cancel
 
+    def signal(self) -> asyncio.Event:
+        """A new one."""
+        return asyncio.Event()
+
 
 def asyncio_client(
     members: Members,
@@ -85,6 +97,7 @@ def asyncio_client(
     user: tuple[str, str] | None = None,
     tls: ssl.SSLContext | None = None,
     patience_s: float = 30.0,
+    max_plain_waits: int = PLAIN_WAITS,
 ) -> Client:
     """A client for coroutines of asyncio; see `Client` for the parameters."""
-    return Client(AsyncioIo(), members, user=user, tls=tls, patience_s=patience_s)
+    return Client(AsyncioIo(), members, user=user, tls=tls, patience_s=patience_s, max_plain_waits=max_plain_waits)

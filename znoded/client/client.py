@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import json
 import random
-from collections.abc import AsyncGenerator, Mapping
-from contextlib import AsyncExitStack, aclosing
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing, closing
 from typing import Any, Self
+from urllib.parse import urlencode
 from weakref import WeakSet
 
+from znoded.client.calls import Call
+from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
-from znoded.client.http import Exchange, Lines, ProtocolError, basic
-from znoded.client.io import Io, Stream
+from znoded.client.http import Lines, ProtocolError, basic
+from znoded.client.io import Io, Signal
 from znoded.client.locks import Held, acquire
 from znoded.client.members import Member, Members, parse_members
 from znoded.client.sessions import KEEP_ALIVES, Session
+from znoded.client.sockets import drop_inherited
 from znoded.client.txn import Acl, Txn
 from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded
+from znoded.forks import Origin
 
-CONNECT_TIMEOUT_S = 3.0
 #: A member answers sooner than this, if only that it cannot.
 ANSWER_TIMEOUT_S = 15.0
 #: The time for one request of a recursive delete, well below ANSWER_TIMEOUT_S.
@@ -29,10 +34,11 @@ WAIT_MOST_S = 600.0
 PAUSE_S, PAUSE_MOST_S = 0.05, 1.0
 #: Of the time that a member has, where that is short, so much is for the pause after it.
 PAUSE_SHARE = 0.2
-#: A connection is used again for so long: a member keeps it open for a minute.
-IDLE_MOST_S = 30.0
 #: A stream of which nothing is heard for so long is broken: there is a progress line every ten seconds.
 STREAM_TIMEOUT_S = 25.0
+#: The requests that never queue behind others.
+URGENT = {"session/keepalive": KEEP_ALIVE, "session/close": RELEASE, "lock/release": RELEASE}
+NEW_CALL = "call the client again in this process"
 
 
 class Client:
@@ -42,7 +48,11 @@ class Client:
     how long it looks for one that answers, from the first failure on: however long a member was waited for before,
     another one is asked.
 
-    As an async context manager, it closes its sessions and its connection at the end of the block.
+    Any number of tasks may use it at a time: their calls share three connections to a member. Where a member does not
+    multiplex, each lock wait and stream needs a connection, and `max_plain_waits` of them have one at a time.
+
+    As an async context manager, it closes its sessions and its connections at the end of the block. In a forked child
+    it opens connections of its own; the parent's sessions are lost there, and its calls raise ForkError.
 
     Whatever asks the cell, here or in what is returned from here, raises ApiError when it is refused, and Unavailable
     when no member answered within `patience_s`.
@@ -56,37 +66,58 @@ class Client:
         user: tuple[str, str] | None = None,
         tls: Any = None,
         patience_s: float = 30.0,
+        max_plain_waits: int = PLAIN_WAITS,
     ) -> None:
         """`user` is a name with its password, the identity of scheme digest. `tls` is as the io wants it.
 
-        Raises ValueError if there is no member, or an address is malformed.
+        Raises ValueError if there is no member, an address is malformed, or `max_plain_waits` is below 1.
         """
+        if max_plain_waits < 1:
+            raise ValueError(f"max_plain_waits is {max_plain_waits}; it must be at least 1")
         self.io = io
         self.patience_s = patience_s
         self._members = parse_members(members)
         random.shuffle(self._members)
-        self._tls = tls
-        self._authorization = None if user is None else basic(*user)
-        self._idle: tuple[Stream, Exchange] | None = None
-        self._idle_since_s = 0.0
+        authorization = None if user is None else basic(*user)
+        members_in_turn = self._members
+        self._new_connections: Callable[[], Connections] = lambda: Connections(
+            io, lambda: members_in_turn[0], tls, authorization, max_plain_waits
+        )
+        self._own_connections = self._new_connections()
+        #: How many tasks wait for each lock.
+        self._waiters: Counter[str] = Counter()
         self._sessions: WeakSet[Session] = WeakSet()
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        async def close(session: Session, closed: Signal) -> None:
+            try:
+                await session.close()
+            finally:
+                closed.set()
+
         try:
-            async with AsyncExitStack() as sessions:
-                for session in self._sessions:
-                    sessions.push_async_callback(session.close)
+            signals = {session: self.io.signal() for session in self._sessions}
+            for session, closed in signals.items():
+                self.io.spawn(close(session, closed))
+            for closed in signals.values():
+                await closed.wait()
         finally:
             self.close()
 
     def close(self) -> None:
-        """Close the connection that is kept for the next request."""
-        if self._idle is not None:
-            self._idle[0].close()
-            self._idle = None
+        """Close the connections that are kept for the next request. Calls that are under way go on."""
+        self._connections.close()
+
+    @property
+    def _connections(self) -> Connections:
+        if self._own_connections.origin.is_inherited:
+            drop_inherited()
+            self._own_connections = self._new_connections()
+            self._waiters = Counter()
+        return self._own_connections
 
     # ---- keys
 
@@ -184,11 +215,21 @@ class Client:
     ) -> Held:
         """Wait for a lock, for 600 s at most. Leaves nothing in line behind when it is cancelled.
 
-        Raises ApiError, with lock_timeout if it was not free in time; ValueError.
+        Raises ApiError, with lock_timeout if it was not free in time; ValueError; ForkError.
         """
         if not 0 <= timeout_s <= WAIT_MOST_S:
             raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {WAIT_MOST_S:g}")
-        return await acquire(self, session, lock, timeout_s, value, acl)
+        session.require_own()
+        # A free lock must not wait for a connection behind the waiters for other locks.
+        tries_first = self._connections.is_crowded and lock not in self._waiters
+        waiters = self._waiters
+        waiters[lock] += 1
+        try:
+            return await acquire(self, session, lock, timeout_s, value, acl, tries_first)
+        finally:
+            waiters[lock] -= 1
+            if not waiters[lock]:
+                del waiters[lock]
 
     #: An election is a lock whose holder leads; its token is the epoch, its value what observers are told.
     campaign = lock
@@ -229,12 +270,13 @@ class Client:
 
     async def _resumed(self, path: str, query: Mapping[str, object], after: int | None) -> AsyncGenerator[Fields, None]:
         """The lines of a stream, over as many connections as it takes."""
-        pauses = self._pauses()
+        pauses, origin = self._pauses(), Origin()
         while True:
+            origin.check("this stream", NEW_CALL)
             member = self._members[0]
             asked = {**query, **({} if after is None else {"after": after})}
             try:
-                async with aclosing(self._stream(member, path, asked)) as lines:
+                async with aclosing(self._stream(path, asked)) as lines:
                     async for line in lines:
                         if line["type"] == "error":
                             raise ApiError(0, line["error"])
@@ -242,6 +284,7 @@ class Client:
                             after = line["revision"]
                         pauses = self._pauses()
                         yield line
+                        origin.check("this stream", NEW_CALL)
             except (OSError, ProtocolError, TimeoutError) as failure:
                 await pauses.next(member, failure)
             except ApiError as error:
@@ -249,25 +292,30 @@ class Client:
                     raise
                 await pauses.next(member, error)
 
-    async def _stream(self, member: Member, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
-        """The lines of one connection, until it breaks. Raises ApiError, OSError, ProtocolError, TimeoutError."""
-        stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
-        try:
-            await stream.write(exchange.get(f"/v1/{path}", query))
+    async def _stream(self, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
+        """The lines of one call, until it breaks; none if it was not made. Raises as a call does, and Unavailable."""
+        began_s = self.io.now_s()
+        opened = await self._connections.open(WAIT, ANSWER_TIMEOUT_S, self.patience_s)
+        if opened is None:
+            if self.io.now_s() - began_s < self.patience_s:
+                return
+            raise Unavailable(
+                "the member does not multiplex, and other waits and streams have all max_plain_waits connections: "
+                "upgrade the server, let the HTTP proxy pass on upgrades, or raise max_plain_waits"
+            )
+        with closing(opened[0]) as call:
+            call.send("GET", f"/v1/{path}?{urlencode(query)}", b"")
             lines, refusal = Lines(), b""
-            while not exchange.is_done:
-                data = await self.io.within(STREAM_TIMEOUT_S, stream.read())
-                for content in exchange.receive(data):
-                    if exchange.status == 200:
-                        for line in lines.feed(content):
-                            yield line
-                    else:
-                        refusal += content
-            if exchange.status != 200:
-                raise _refusal(exchange.status, refusal)
+            while not call.is_done:
+                content = await self.io.within(STREAM_TIMEOUT_S, call.read())
+                if call.status == 200:
+                    for line in lines.feed(content):
+                        yield line
+                else:
+                    refusal += content
+            if call.status != 200:
+                raise _refusal(call.status, refusal)
             raise ConnectionError("the stream ended")
-        finally:
-            stream.close()
 
     # ---- requests
 
@@ -279,46 +327,54 @@ class Client:
         is_repeatable: bool = True,
         wait_until_s: float | None = None,
         within_s: float | None = None,
+        sent: list[Call] | None = None,
     ) -> Fields:
         """The answer to a request, of whichever member has one.
 
         One that is not repeatable is not sent again where it may have taken effect. One that waits at the member does
         so until `wait_until_s`: whenever it is sent, its timeout is what is left of that. With `within_s`, each member
-        has its share of that time. Raises ApiError, Unavailable.
+        has its share of that time. Each attempt is added to `sent`. Raises ApiError, Unavailable.
         """
         timeout_s, pauses = ANSWER_TIMEOUT_S, self._pauses()
         if within_s is not None:
             share_s = within_s / len(self._members)
             timeout_s = (1 - PAUSE_SHARE) * share_s
             pauses = _Pauses(self, within_s, PAUSE_SHARE * share_s)
+        origin = Origin()
         while True:
+            origin.check("this request", NEW_CALL)
             member = self._members[0]
             failure: Exception
-            answer_by_s = self.io.now_s() + timeout_s
+            began_s = self.io.now_s()
+            lane, queue_s = URGENT.get(path, REQUEST), None
+            if wait_until_s is not None:
+                lane, queue_s = (WAIT, wait_until_s - began_s) if began_s < wait_until_s else (TRY, None)
             try:
-                stream, exchange = await self._connection(member, min(CONNECT_TIMEOUT_S, timeout_s))
-            except (OSError, TimeoutError) as error:
+                opened = await self._connections.open(lane, timeout_s, queue_s)
+            except (OSError, ProtocolError, TimeoutError) as error:
                 await pauses.next(member, error)
                 continue
+            if opened is None:
+                continue
+            call, queued_s = opened
             sent_s = self.io.now_s()
-            left_s = max(answer_by_s - sent_s, 0)
+            left_s = max(began_s + queued_s + timeout_s - sent_s, 0)
             if wait_until_s is not None:
                 wait_s = max(wait_until_s - sent_s, 0)
                 fields = {**fields, "timeout_ms": int(wait_s * 1000)}
                 left_s += wait_s
             try:
-                answer = await self.io.within(left_s, _exchanged(stream, exchange, path, fields))
+                with closing(call):
+                    call.send("POST", f"/v1/{path}", json.dumps(fields).encode())
+                    if sent is not None:
+                        sent.append(call)
+                    answer = await self.io.within(left_s, _answer(call))
             except (OSError, ProtocolError, TimeoutError) as error:
-                stream.close()
                 if not is_repeatable:
                     self.next_member(member)
                     raise Unavailable("the connection broke before the response arrived") from error
                 failure = error
-            except BaseException:
-                stream.close()  # which tells the member that nobody waits any more
-                raise
             else:
-                self._keep(member, stream, exchange)
                 if not isinstance(answer, ApiError):
                     return answer
                 if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
@@ -328,36 +384,11 @@ class Client:
                 pauses = self._pauses()  # it waited there in good order: this is a failure of its own
             await pauses.next(member, failure)
 
-    async def _connection(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
-        """One to the first member: the idle one, if there is one that can be used."""
-        if self._idle is not None:
-            (stream, exchange), self._idle = self._idle, None
-            # A request on one that the member has closed was never received, but nobody could tell from what comes of
-            # it, and a transaction could not be sent again. So it is looked at before: a new connection each time
-            # would be as safe, and a client that writes without a break would run out of ports.
-            if self.io.now_s() - self._idle_since_s < IDLE_MOST_S and not stream.is_closed():
-                return stream, exchange
-            stream.close()
-        return await self._connect(member, timeout_s)
-
-    def _keep(self, member: Member, stream: Stream, exchange: Exchange) -> None:
-        """Keep a connection for the next request, which is for the first member."""
-        if self._idle is None and member == self._members[0] and exchange.next():
-            self._idle = stream, exchange
-            self._idle_since_s = self.io.now_s()
-        else:
-            stream.close()
-
-    async def _connect(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
-        host, port = member
-        stream = await self.io.within(timeout_s, self.io.connect(host, port, self._tls))
-        return stream, Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", self._authorization)
-
     def next_member(self, failed: Member) -> None:
         """Ask another member from now on, unless somebody saw to that who failed at the same one."""
         if self._members[0] == failed:
-            self.close()
             self._members.append(self._members.pop(0))
+            self.close()
 
     def _pauses(self) -> _Pauses:
         return _Pauses(self, self.patience_s, PAUSE_MOST_S)
@@ -386,13 +417,12 @@ class _Pauses:
         self._pause_s = min(2 * self._pause_s, self._pause_most_s)
 
 
-async def _exchanged(stream: Stream, exchange: Exchange, path: str, fields: Fields) -> Fields | ApiError:
-    await stream.write(exchange.post(f"/v1/{path}", fields))
+async def _answer(call: Call) -> Fields | ApiError:
     body = b""
-    while not exchange.is_done:
-        body += b"".join(exchange.receive(await stream.read()))
-    if exchange.status != 200:
-        return _refusal(exchange.status, body)
+    while not call.is_done:
+        body += await call.read()
+    if call.status != 200:
+        return _refusal(call.status, body)
     try:
         content: dict[str, Any] = json.loads(body)
     except ValueError as error:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
-from urllib.parse import urlencode
 
 try:
     import h11
@@ -30,25 +29,17 @@ class Exchange:
         self.status = 0
         self.is_done = False
 
-    def post(self, path: str, fields: Mapping[str, Any]) -> bytes:
-        """The bytes of a request with a JSON body."""
-        body = json.dumps(fields).encode()
-        headers = [*self._headers(), ("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
-        return self._request("POST", path, headers, body)
-
-    def get(self, path: str, query: Mapping[str, object]) -> bytes:
-        """The bytes of a request without a body."""
-        return self._request("GET", f"{path}?{urlencode(query)}", self._headers(), b"")
-
-    def _headers(self) -> list[tuple[str, str]]:
+    def request(self, method: str, target: str, body: bytes, upgrade: str = "") -> bytes:
+        """The bytes of a request, whose body is JSON or empty."""
         headers = [("Host", self._host)]
         if self._authorization is not None:
             headers.append(("Authorization", self._authorization))
-        return headers
-
-    def _request(self, method: str, path: str, headers: list[tuple[str, str]], body: bytes) -> bytes:
+        if body:
+            headers += [("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
+        if upgrade:
+            headers += [("Connection", "Upgrade"), ("Upgrade", upgrade)]
         send = self._connection.send
-        request = h11.Request(method=method, target=path, headers=headers)
+        request = h11.Request(method=method, target=target, headers=headers)
         parts = (send(request), send(h11.Data(data=body)) if body else b"", send(h11.EndOfMessage()))
         return b"".join(part or b"" for part in parts)
 
@@ -62,6 +53,9 @@ class Exchange:
                     return
                 if isinstance(event, h11.Response):
                     self.status = event.status_code
+                elif isinstance(event, h11.InformationalResponse) and event.status_code == 101:
+                    self.status, self.is_done = event.status_code, True
+                    return
                 elif isinstance(event, h11.Data):
                     yield bytes(event.data)
                 elif isinstance(event, h11.EndOfMessage):

@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
-import os
-import select
-import socket
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
 
-#: A connection on which nothing comes for 10 s is asked whether its other end is there, three times 5 s apart. So who
-#: waits for long at a member that vanished without a word asks another one.
-KEEP_ALIVE = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+
+class Signal(Protocol):
+    """Something that happens once, for any number of waiters."""
+
+    def set(self) -> None:
+        """Wake them; they may run before this returns."""
+
+    async def wait(self) -> object:
+        """Return when it is set."""
 
 
 class Stream(Protocol):
-    """A connection. Closing it more than once does no harm."""
+    """A connection. Closing it ends a `read`, and may be repeated. A forked child cannot use or close it."""
 
     async def read(self) -> bytes:
         """Some bytes; none when the peer closed it. Raises OSError."""
 
-    async def write(self, data: bytes) -> None:
-        """Send all of them. Raises OSError."""
+    def write(self, data: bytes) -> None:
+        """Send them, or queue them in memory. `read` reports a connection that is broken."""
 
     def is_closed(self) -> bool:
         """Whether the peer closed it, as far as is known here; asked while nothing is to come."""
@@ -49,18 +52,5 @@ class Io(Protocol):
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run it beside; what is returned cancels it."""
 
-
-def keep_alive(socket_fd: int) -> None:
-    """Have the system look whether the other end of a connection is there, while nothing comes."""
-    with socket.socket(fileno=os.dup(socket_fd)) as connection:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in KEEP_ALIVE.items():
-            if hasattr(socket, name):  # elsewhere it is the system's own time
-                connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
-
-
-def is_readable(socket_fd: int) -> bool:
-    """Whether bytes or the end are there to be read: asked of the system, as the event loop may not have looked yet."""
-    poll = select.poll()
-    poll.register(socket_fd, select.POLLIN)
-    return bool(poll.poll(0))
+    def signal(self) -> Signal:
+        """A new one."""

@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.values import encoded
+from znoded.forks import ForkError
 
 if TYPE_CHECKING:
+    from znoded.client.calls import Call
     from znoded.client.client import Client
     from znoded.client.sessions import Session
     from znoded.client.txn import Acl, Txn
@@ -32,6 +34,8 @@ class Held:
 
     def check(self) -> None:
         """Raises LockLost if the session may be over. That it does not is no promise: the token is what protects."""
+        if self.session.origin.is_inherited:
+            raise LockLost(f"{self.lock} belongs to the process from which this one was forked")
         if self.session.is_lost:
             raise LockLost(f"the session that held {self.lock} may have expired")
 
@@ -44,7 +48,12 @@ class Held:
         return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
 
     async def release(self) -> bool:
-        """Give it back: whether it was held still. False too if a request that broke off had given it back."""
+        """Give it back: whether it was held still. False too if a request that broke off had given it back.
+
+        In a forked child it does nothing, and returns False.
+        """
+        if self.session.origin.is_inherited:
+            return False
         fields = {"session": self.session.secret, "lock": self.lock, "token": self.token}
         try:
             return bool((await self._client.call("lock/release", fields))["released"])
@@ -66,27 +75,37 @@ class Held:
             log.exception("%s may stay locked until its session ends", self.lock)
 
 
-async def acquire(client: Client, session: Session, lock: str, timeout_s: float, value: bytes, acl: Acl | None) -> Held:
+async def acquire(
+    client: Client, session: Session, lock: str, timeout_s: float, value: bytes, acl: Acl | None, tries_first: bool
+) -> Held:
     """Stand in line until the lock is there, at whichever member; one contender, one place in line."""
     contender = secrets.token_hex(16)
     fields: dict[str, Any] = {"session": session.secret, "lock": lock, "contender": contender, "value": encoded(value)}
     if acl is not None:
         fields["acl"] = acl
+    deadline_s = client.io.now_s() + timeout_s
+    sent: list[Call] = []
     try:
-        return await _ask(client, session, fields, timeout_s)
+        if tries_first and timeout_s:
+            try:
+                return await _ask(client, session, fields, client.io.now_s(), sent)
+            except ApiError as error:
+                if error.code != "lock_timeout":
+                    raise
+                sent.clear()
+        return await _ask(client, session, fields, deadline_s, sent)
     except BaseException as error:
-        if isinstance(error, ApiError) and error.code in NOT_IN_LINE:
-            raise
-        client.io.spawn(_withdraw(client, session, fields))
+        has_left = isinstance(error, ApiError) and error.code in NOT_IN_LINE
+        if sent and not has_left and not session.origin.is_inherited:
+            client.io.spawn(_withdraw(client, session, fields, sent))
         raise
 
 
-async def _ask(client: Client, session: Session, fields: dict[str, Any], timeout_s: float) -> Held:
+async def _ask(client: Client, session: Session, fields: dict[str, Any], deadline_s: float, sent: list[Call]) -> Held:
     """Ask, and ask again when superseded: by an earlier request that broke off, which gives up when it loses."""
-    deadline_s = client.io.now_s() + timeout_s
     while True:
         try:
-            answer = await client.call("lock/acquire", fields, wait_until_s=deadline_s)
+            answer = await client.call("lock/acquire", fields, wait_until_s=deadline_s, sent=sent)
         except ApiError as error:
             if error.code != "superseded":
                 raise
@@ -94,9 +113,14 @@ async def _ask(client: Client, session: Session, fields: dict[str, Any], timeout
             return Held(client, session, fields["lock"], answer["key"], answer["token"])
 
 
-async def _withdraw(client: Client, session: Session, fields: dict[str, Any]) -> None:
-    """Leave the line, where a member that is gone may have left this contender: ask for what is there at once."""
+async def _withdraw(client: Client, session: Session, fields: dict[str, Any], sent: list[Call]) -> None:
+    """Leave the line, unless the members confirm that nothing is left there: ask for what is there at once.
+
+    It waits for the earlier requests to end, since one that it overtook would take the lock for nobody.
+    """
+    if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
+        return
     try:
-        await (await _ask(client, session, fields, 0)).release()
-    except (ApiError, Unavailable):
+        await (await _ask(client, session, fields, client.io.now_s(), [])).release()
+    except (ApiError, Unavailable, ForkError):
         pass  # it has left the line, or goes with the session

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from znoded.client.errors import ApiError, Unavailable
+from znoded.forks import ForkError, Origin
 
 if TYPE_CHECKING:
     from znoded.client.client import Client
@@ -33,17 +34,24 @@ class Session:
         self.lost_at_s = asked_s + timeout_ms / 1000
         self._client = client
         self._is_over = False
+        self.origin = Origin()
         #: Called once if the session expires, or may have: whatever was held in it may be held by another.
         self.on_lost: list[Callable[[], None]] = []
         self._stop = client.io.spawn(self._keep_alive())
 
     @property
     def is_lost(self) -> bool:
-        """Whether it is over, or may be."""
-        return self._is_over or self._client.io.now_s() >= self.lost_at_s
+        """Whether it is over, or may be. In a forked child it is."""
+        return self._is_over or self.origin.is_inherited or self._client.io.now_s() >= self.lost_at_s
+
+    def require_own(self) -> None:
+        """Raises ForkError in a forked child."""
+        self.origin.check(f"the session {self.id}", "open a session in this process")
 
     async def close(self) -> None:
-        """End it: what it held is free."""
+        """End it: what it held is free. In a forked child it does nothing."""
+        if self.origin.is_inherited:
+            return
         self._stop()
         if self._is_over:
             return
@@ -56,11 +64,13 @@ class Session:
         io = self._client.io
         while not self.is_lost:
             await io.sleep(min(interval_s, max(self.lost_at_s - io.now_s(), 0)))
+            if self.origin.is_inherited:
+                break
             asked_s = io.now_s()
             left_s = max(self.lost_at_s - asked_s, 0.001)
             try:
                 await io.within(left_s, self._ask(left_s))
-            except (TimeoutError, Unavailable, ApiError) as failure:
+            except (TimeoutError, Unavailable, ApiError, ForkError) as failure:
                 if isinstance(failure, ApiError) and failure.code == "session_expired":
                     break
             else:

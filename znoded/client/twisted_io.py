@@ -15,8 +15,9 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from znoded.client.client import Client
-from znoded.client.io import is_readable, keep_alive
+from znoded.client.connections import PLAIN_WAITS
 from znoded.client.members import Members
+from znoded.client.sockets import Descriptor
 
 T = TypeVar("T")
 
@@ -31,7 +32,8 @@ class TwistedStream(Protocol):
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
-        keep_alive(transport.fileno())
+        tcp = getattr(transport, "transport", transport)  # below TLS
+        self._descriptor = Descriptor(tcp.getHandle().fileno)
 
     def dataReceived(self, data: bytes) -> None:
         self._received.append(data)
@@ -60,22 +62,47 @@ class TwistedStream(Protocol):
         data, self._received = b"".join(self._received), []
         return data
 
-    async def write(self, data: bytes) -> None:
-        """Send all of them; requests are small enough to wait in memory."""
-        if self._has_ended:
-            raise ConnectionError("the connection is closed")
+    def write(self, data: bytes) -> None:
+        """Queue them."""
         transport: Any = self.transport
-        transport.write(data)
+        if not self._has_ended and not self._descriptor.origin.is_inherited:
+            transport.write(data)
 
     def is_closed(self) -> bool:
         """Whether the peer closed it."""
-        transport: Any = self.transport
-        return self._has_ended or is_readable(transport.fileno())
+        return self._has_ended or self._descriptor.is_readable()
 
     def close(self) -> None:
         """Give it up."""
         transport: Any = self.transport
-        transport.abortConnection()
+        if not self._descriptor.origin.is_inherited:
+            transport.abortConnection()
+
+
+class TwistedSignal:
+    """A `Signal` whose waiters run within `set`."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiting: dict[Deferred[None], None] = {}
+
+    def set(self) -> None:
+        """Wake them."""
+        self._is_set = True
+        for waiter in list(self._waiting):
+            if not waiter.called:
+                waiter.callback(None)
+
+    async def wait(self) -> None:
+        """Return when it is set."""
+        if self._is_set:
+            return
+        waiter: Deferred[None] = Deferred()
+        self._waiting[waiter] = None
+        try:
+            await waiter
+        finally:
+            del self._waiting[waiter]
 
 
 class TwistedIo:
@@ -118,6 +145,10 @@ class TwistedIo:
         running.addErrback(lambda failure: failure.trap(CancelledError) and None)
         return running.cancel
 
+    def signal(self) -> TwistedSignal:
+        """A new one."""
+        return TwistedSignal()
+
 
 def twisted_client(
     reactor: Any,
@@ -126,6 +157,9 @@ def twisted_client(
     user: tuple[str, str] | None = None,
     tls: Any = None,
     patience_s: float = 30.0,
+    max_plain_waits: int = PLAIN_WAITS,
 ) -> Client:
     """A client for coroutines of Twisted; see `Client` for the parameters."""
-    return Client(TwistedIo(reactor), members, user=user, tls=tls, patience_s=patience_s)
+    return Client(
+        TwistedIo(reactor), members, user=user, tls=tls, patience_s=patience_s, max_plain_waits=max_plain_waits
+    )

@@ -118,6 +118,7 @@ class Txn:
         """Carry it out. Raises ApiError for an op that is refused; Unavailable, and it may have been carried out."""
         fields: dict[str, Any] = {"compare": self._compares, "then": self._then, "else": self._else}
         if self._session is not None:
+            self._session.require_own()
             fields["session"] = self._session.secret
         answer = await self._client.call("txn", fields, is_repeatable=False)
         results = tuple((each["key"], each["item"] and Item.of(each["item"])) for each in answer["results"])

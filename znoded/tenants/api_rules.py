@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 
 from znoded.api import errors
 from znoded.api.items import Fields, text_of
 from znoded.jute.errors import ErrorCode
-from znoded.net.http import LimitedRequest
 from znoded.tenants.tenancy import Costs, Tenancy
 from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase
@@ -48,8 +48,8 @@ class ApiRules:
         _require_tokens(costs)
         self._tenancy.charge(costs)
 
-    def count_stream(self, path: bytes, request: LimitedRequest) -> None:
-        """Count a stream as a watch of its tenant until `request` ends, or raise quota_exceeded."""
+    def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None:
+        """Count a stream as a watch of its tenant until it ends, or raise quota_exceeded."""
         tenancy, tenants = self._tenancy, self._tree.tenants
         tenant = None if tenants is None else tenants.of(path)
         if tenant is None:
@@ -59,10 +59,10 @@ class ApiRules:
         usage = tenancy.of(tenant)
         usage.streams += 1
 
-        def ended(_result: object) -> None:
+        def ended() -> None:
             usage.streams -= 1
 
-        request.notifyFinish().addBoth(ended)
+        on_end(ended)
 
     def explained(self, error: errors.ApiError) -> errors.ApiError:
         """The tree refuses a tenant that is leaving or arriving as if by its roles. The API can tell the cause."""

@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.connections import ApiRequest
+from znoded.api.calls import Call
 from znoded.api.dispatch import Api
 from znoded.api.identity import identities_of
 from znoded.api.items import Fields, text_of
@@ -91,11 +91,11 @@ class _RoutingApi(Api):
         super().__init__(site)
         self._shared = site
 
-    def identities(self, request: ApiRequest) -> Identities:
+    def identities(self, request: Call) -> Identities:
         """They depend on the cell's settings."""
         return ()
 
-    async def answer(self, request: ApiRequest, operation: str, asked: Fields, identities: Identities) -> None:
+    async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
         try:
             cell = await self._cell(request, operation, asked)
             if cell not in self._shared.sites or not cell.availability.serving:
@@ -114,7 +114,7 @@ class _RoutingApi(Api):
         else:
             await api.answer(request, operation, asked, identities)
 
-    async def _cell(self, request: ApiRequest, operation: str, asked: Fields) -> Cell:
+    async def _cell(self, request: Call, operation: str, asked: Fields) -> Cell:
         """Raises ApiError."""
         router = self._shared.router
         try:
@@ -128,7 +128,7 @@ class _RoutingApi(Api):
             router.complain(request.channel.host, reason, f"API request refused: {error.body['message']}")
         raise error
 
-    def _require_any_login(self, request: ApiRequest) -> None:
+    def _require_any_login(self, request: Call) -> None:
         """Whoever no cell would let in is not told where tenants are."""
         refusals = []
         for cell in self._shared.sites:
@@ -152,7 +152,7 @@ def _error_of(unplaced: Unplaced) -> errors.ApiError:
 class _Choice:
     """Chooses the cell of one request. Its methods raise Unplaced and ApiError."""
 
-    def __init__(self, router: Router, reactor: Reactor, request: ApiRequest) -> None:
+    def __init__(self, router: Router, reactor: Reactor, request: Call) -> None:
         self._router = router
         self._reactor = reactor
         self._transport = request.transport

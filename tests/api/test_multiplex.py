@@ -1,0 +1,189 @@
+"""The server's end of a multiplexed connection: its limits, and how its calls end."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests.api.harness import ApiHouse, Fields
+from znoded import multiplex
+from znoded.api import multiplexer, replay
+from znoded.net.http import REQUEST_TIMEOUT_S
+
+
+class Connection:
+    def __init__(self, house: ApiHouse, host: str = "127.0.0.1", user: str = "") -> None:
+        self.house = house
+        self.http = house.dial(host)
+        self.http.send("multiplex", headers={"Connection": "Upgrade", "Upgrade": multiplex.PROTOCOL}, user=user)
+        house.settle()
+        assert self.http.answer() == (101, {})
+        self._count = 0
+
+    def send(self, path: str, fields: Fields | None = None) -> int:
+        self._count += 1
+        request = f"GET /v1/{path}\n" if fields is None else f"POST /v1/{path}\n{json.dumps(fields)}"
+        self.write(self._count, multiplex.REQUEST, request.encode())
+        return self._count
+
+    def write(self, call: int, kind: int, payload: bytes = b"") -> None:
+        self.http.channel.dataReceived(multiplex.encode(call, kind, payload))
+
+    def frames(self) -> list[multiplex.Frame]:
+        self.house.settle()
+        data = self.http.transport.value()
+        self.http.transport.clear()
+        return list(multiplex.Decoder().feed(data))
+
+    def results(self) -> dict[int, str]:
+        """Of the calls that have ended: `ok`, or the code of the error."""
+        ended = [frame for frame in self.frames() if frame.kind >= 200]
+        return {f.call: "ok" if f.kind == 200 else json.loads(f.payload or b"")["error"]["code"] for f in ended}
+
+    @property
+    def is_closed(self) -> bool:
+        return bool(self.http.transport.disconnecting)
+
+
+@given(st.lists(st.binary(max_size=20), max_size=5), st.integers(1, 50))
+def test_frames_are_decoded_from_any_pieces(payloads: list[bytes], step: int) -> None:
+    data = b"".join(multiplex.encode(call, 1, payload) for call, payload in enumerate(payloads))
+    decoder = multiplex.Decoder(lambda size_bytes: size_bytes <= 10)
+    frames = [frame for at in range(0, len(data), step) for frame in decoder.feed(data[at : at + step])]
+    assert frames == [(call, 1, len(each), each if len(each) <= 10 else None) for call, each in enumerate(payloads)]
+    assert decoder.buffered_bytes == 0
+
+
+def test_without_the_header_it_is_refused(house: ApiHouse) -> None:
+    assert house.refused("multiplex") == "bad_request"
+
+
+def test_a_bad_call_fails_alone_and_a_bad_frame_ends_the_connection(house: ApiHouse) -> None:
+    connection = Connection(house)
+    for path in ("nothing", "get?key=a", "get?key=/" + "a" * 20_000, "multiplex", "get?key=/"):
+        connection.send(path)
+    connection.write(9, multiplex.REQUEST, b"\xff \xff")
+    bad = "bad_request"
+    assert connection.results() == {1: "no_such_page", 2: bad, 3: bad, 4: bad, 5: "ok", 9: "no_such_page"}
+    assert not connection.is_closed
+    connection.write(10, 77)
+    assert connection.is_closed
+
+
+def test_each_call_has_the_credentials_of_the_upgrade(house: ApiHouse) -> None:
+    alice, stranger = Connection(house, user="alice:secret"), Connection(house)
+    acl = [{"perms": ["read"], "scheme": "auth", "id": ""}]
+    alice.send("txn", {"then": [{"op": "put", "key": "/é", "text": "", "acl": acl}]})
+    assert alice.results() == {1: "ok"}
+    for connection in (alice, stranger):
+        connection.send("get?key=/%C3%A9")
+    assert (alice.results(), stranger.results()) == ({2: "ok"}, {1: "no_auth"})
+
+
+@pytest.mark.parametrize(
+    ("limit", "other_address"), [("RESERVED_BYTES_PER_ADDRESS", {}), ("RESERVED_BYTES", {1: "busy"})]
+)
+def test_waits_are_limited_and_other_calls_are_not(
+    house: ApiHouse, monkeypatch: pytest.MonkeyPatch, limit: str, other_address: dict[int, str]
+) -> None:
+    monkeypatch.setattr(multiplexer, limit, 3 * multiplexer.CALL_BYTES)
+    connection, other = Connection(house), Connection(house, "127.0.0.2")
+    for _ in range(3):
+        connection.send("watch?key=/a")
+    connection.send("session/keepalive", {"session": house.session()})
+    assert connection.results() == {3: "busy", 4: "ok"}
+    other.send("watch?key=/a")
+    assert other.results() == other_address
+    connection.write(1, multiplex.CANCEL)
+    connection.send("watch?key=/a")
+    assert connection.results() == {1: "ok"}
+
+
+def test_a_burst_is_started_in_portions_and_a_pending_call_can_be_cancelled(
+    house: ApiHouse, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(multiplexer, "ACTIVE_BYTES", 2 * multiplexer.CALL_BYTES)
+    connection, session = Connection(house), house.session()
+    for _ in range(10):
+        connection.send("lock/acquire", {"session": session, "lock": "/lock"})
+    house.turn()
+    assert len(house.site.answering) <= 2
+    connection.write(10, multiplex.CANCEL)
+    assert connection.results() == {1: "ok", 10: "stopping"}
+    assert house.site.locks.waiting_count == 8
+
+
+def test_a_client_that_does_not_read_is_not_served_until_it_does(house: ApiHouse) -> None:
+    connection = Connection(house)
+    connection.send("watch?key=/a")
+    connection.frames()
+    connection.http.channel.pauseProducing()
+    house.put("/a")
+    connection.send("get?key=/a")
+    assert connection.frames() == []
+    connection.http.channel.resumeProducing()
+    assert sorted(frame[:2] for frame in connection.frames()) == [(1, multiplex.LINES), (2, 200)]
+
+
+@pytest.mark.parametrize("is_drained", [False, True])
+def test_the_end_of_a_connection_leaves_nothing(house: ApiHouse, is_drained: bool) -> None:
+    connection, session = Connection(house), house.session()
+    for _ in range(3):
+        connection.send("lock/acquire", {"session": session, "lock": "/lock"})
+    connection.send("watch?key=/a")
+    assert connection.results() == {1: "ok"}
+    if is_drained:
+        connection.http.channel.close_when_answered()
+        connection.send("get?key=/")
+        assert connection.results() == {2: "stopping", 3: "stopping", 4: "ok", 5: "stopping"}
+        connection.http.channel.close_when_answered()
+        assert connection.is_closed
+    else:
+        connection.send("get?key=/")
+    connection.http.drop()
+    house.settle()
+    site: Any = house.site
+    assert len(house.member.tree.children[b"/lock"]) == 1
+    assert (site.answering, len(site.feed), site.bodies_bytes, site.reservations._by_host) == ({}, 0, 0, {})
+
+
+def test_only_an_idle_connection_times_out(house: ApiHouse) -> None:
+    idle, watching = Connection(house), Connection(house)
+    watching.send("watch?key=/a")
+    house.pass_time(REQUEST_TIMEOUT_S + 1, step_s=1)
+    assert (idle.is_closed, idle.frames()) == (True, [])
+    assert not watching.is_closed
+    assert multiplex.HEARTBEAT in {frame.kind for frame in watching.frames()}
+
+
+@pytest.mark.parametrize(("stall_s", "is_served"), [(multiplexer.STALL_S - 1, True), (multiplexer.STALL_S, False)])
+def test_a_request_that_lay_unread_during_a_long_stall_takes_no_lock(
+    house: ApiHouse, stall_s: float, is_served: bool
+) -> None:
+    connection, session = Connection(house), house.session(40_000)
+    house.clock.rightNow += stall_s
+    connection.send("lock/acquire", {"session": session, "lock": "/lock"})
+    house.settle()
+    assert (b"/lock" in house.member.tree.nodes, connection.is_closed) == (is_served, not is_served)
+
+
+def test_a_watch_catches_up_without_decoding_what_it_does_not_watch(
+    house: ApiHouse, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start, revisions = house.put("/a"), []
+    for _ in range(3):
+        for _ in range(6):
+            house.done("txn", {"then": [{"op": "put", "key": f"/a{number}", "text": ""} for number in range(100)]})
+        revisions.append(house.put("/a"))
+    decoded = []
+    encoded = replay.EncodedRevision
+    monkeypatch.setattr(replay, "EncodedRevision", lambda *args: decoded.append(args[1]) or encoded(*args))
+    client = house.dial()
+    client.send(f"watch?key=/a&after={start}")
+    house.settle()
+    assert [line["revision"] for line in client.lines() if line["type"] == "events"] == revisions
+    assert len(decoded) <= 6

@@ -1,0 +1,98 @@
+"""Thousands of tasks on one client, through the death of the leader that it talks to, at the default limits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from contextlib import aclosing
+from typing import Any
+
+import pytest
+from pytest_twisted import ensureDeferred
+from twisted.internet import reactor
+
+from tests.client.conftest import ApiCell
+from znoded.client import Client, Events
+from znoded.client.asyncio_io import asyncio_client
+from znoded.client.twisted_io import twisted_client
+
+SESSIONS, ON_ONE_LOCK, WATCHES = 50, 100, 300
+TIMEOUT_S = 300.0
+
+
+class Tasks:
+    """`gather`, for either event loop."""
+
+    def __init__(self, client: Client, works: Iterable[Coroutine[Any, Any, Any]]) -> None:
+        self._works = list(works)
+        self._results: dict[int, Any] = {}
+        self._done = client.io.signal()
+        for number, work in enumerate(self._works):
+            client.io.spawn(self._run(number, work))
+
+    async def _run(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
+        try:
+            self._results[number] = await work
+        except Exception as error:
+            self._results[number] = error
+        if len(self._results) == len(self._works):
+            self._done.set()
+
+    async def results(self) -> list[Any]:
+        await self._done.wait()
+        assert not [result for result in self._results.values() if isinstance(result, Exception)]
+        return [result for _, result in sorted(self._results.items())]
+
+
+async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: int) -> None:
+    leader = api_cell.cell.leader()
+    while client._members[0] != api_cell.addresses[api_cell.cell.members.index(leader)]:
+        client.next_member(client._members[0])
+    start = await client.put("/start", b"")
+    sessions = await Tasks(client, (client.session(40_000) for _ in range(SESSIONS))).results()
+    locks = [f"/locks/{number}" for number in range(waiters // 10)]
+    holders = await Tasks(client, (client.lock(sessions[0], lock) for lock in [*locks, "/one"])).results()
+    tokens: dict[str, list[int]] = {held.lock: [held.token] for held in holders}
+
+    async def take(number: int, lock: str) -> int:
+        async with await client.lock(sessions[number % SESSIONS], lock, timeout_s=TIMEOUT_S) as held:
+            tokens[lock].append(held.token)
+        return held.token
+
+    async def watch(key: str) -> None:
+        async with aclosing(client.watch(key=key, after=start)) as lines:
+            async for line in lines:
+                if isinstance(line, Events):
+                    return
+
+    keys = [f"/key-{number}" for number in range(WATCHES)]
+    watching = Tasks(client, map(watch, keys))
+    wanted = locks * 10 + ["/one"] * ON_ONE_LOCK
+    taking = Tasks(client, (take(number, lock) for number, lock in enumerate(wanted)))
+    while len((queue := await client.call("lock/info", {"lock": "/one"}))["waiters"]) < ON_ONE_LOCK:
+        await client.io.sleep(0.1)
+    assert sum(map(len, client._connections._links.values())) <= 3 * len(api_cell.addresses)
+    leader.kill()
+    await Tasks(client, (held.release() for held in holders)).results()
+    taken = await taking.results()
+    assert taken[-ON_ONE_LOCK:] == [waiter["token"] for waiter in queue["waiters"]], "a waiter lost its place"
+    assert all(each == sorted(set(each)) for each in tokens.values())
+    await Tasks(client, (client.put(key, b"") for key in keys)).results()
+    await watching.results()
+    assert not any(session.is_lost for session in sessions)
+    assert not [item.key for item in (await client.all("/")).items if item.session]
+
+
+@pytest.mark.slow
+def test_with_asyncio(api_cell: ApiCell) -> None:
+    async def main() -> None:
+        async with asyncio_client(api_cell.addresses) as client:
+            await wait_through_a_failover(client, api_cell, 5000)
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+
+
+@ensureDeferred
+async def test_with_twisted(api_cell: ApiCell) -> None:
+    async with twisted_client(reactor, api_cell.addresses) as client:
+        await client.io.within(TIMEOUT_S, wait_through_a_failover(client, api_cell, 1000))

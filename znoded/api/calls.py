@@ -1,0 +1,62 @@
+"""A call of the API, whether it is an HTTP request or one of many on a multiplexed connection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, Protocol
+
+from znoded.api.backpressure import Unread
+from znoded.api.lines import Form
+
+if TYPE_CHECKING:
+    from znoded.api.connections import ApiChannel
+    from znoded.api.streams import Stream
+
+#: The operations that wait for as long as their client says.
+WAITS = ("lock_acquire", "election_campaign")
+STREAMS = ("watch", "election_observe")
+
+
+class Call(Protocol):
+    """What the dispatcher needs of a request. The names in camel case are Twisted's."""
+
+    method: bytes
+    path: bytes
+    clientproto: bytes
+    channel: ApiChannel
+    transport: Any
+    #: Whether its client has left, or has cancelled it.
+    is_gone: bool
+    #: Ends it with the error `stopping`; set if its answer can take any time.
+    interrupt: Callable[[], None] | None
+
+    @property
+    def body(self) -> bytes: ...
+
+    @property
+    def query(self) -> Mapping[bytes, list[bytes]]: ...
+
+    @property
+    def peer(self) -> tuple[str, int]: ...
+
+    def getHeader(self, key: bytes, /) -> bytes | None: ...
+
+    def setHeader(self, name: bytes, value: bytes) -> None: ...
+
+    def on_gone(self, act: Callable[[], object]) -> None:
+        """Call `act` if the client leaves before the answer is finished."""
+
+    def on_end(self, act: Callable[[], object]) -> None:
+        """Call `act` when the client leaves or the answer is finished."""
+
+    def reserve(self) -> None:
+        """It may stay open for long. Raises busy."""
+
+    def park(self) -> None:
+        """From now on it only waits."""
+
+    def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
+        """Give the whole answer: JSON, or lines of this form."""
+
+    def begin(self, form: Form, stream: Stream, unread: Unread) -> None:
+        """Answer with a stream."""

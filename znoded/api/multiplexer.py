@@ -1,0 +1,407 @@
+"""The server's end of a multiplexed connection: many calls at a time, each served as an HTTP request would be.
+
+A call is pending until it is started, active while it is worked on, and parked while it waits for a lock or streams.
+Only a few are active at a time, so a burst of thousands holds up neither the log nor other connections.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from urllib.parse import parse_qs
+
+from twisted.logger import Logger
+
+from znoded import multiplex
+from znoded.api import errors
+from znoded.api.backpressure import Unread
+from znoded.api.lines import Form
+from znoded.net.http import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S
+from znoded.net.scheduler import scheduler_of
+
+if TYPE_CHECKING:
+    from znoded.api.connections import ApiRequest
+    from znoded.api.streams import Stream
+
+MIB = 1024 * 1024
+#: What an open call counts for, in addition to its request.
+CALL_BYTES = 4096
+#: No call of a connection is started while its active ones count for so much.
+ACTIVE_BYTES = 2 * MIB
+#: A connection is not read while its pending calls count for so much. Each has this overhead.
+PENDING_BYTES, PENDING_CALL_BYTES = 4 * MIB, 128
+#: For the lock waits and streams of all multiplexed connections, and of those from one address.
+RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
+#: After a stall this long, the client may have repeated elsewhere what is still unread here.
+STALL_S = multiplex.SILENCE_S - multiplex.HEARTBEAT_S
+#: The scheduler's lane for ending calls.
+CANCEL_LANE = "API cancels"
+
+SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
+
+log = Logger()
+
+
+class Reservations:
+    """The memory of the multiplexed calls that stay open, which no limit on connections bounds."""
+
+    def __init__(self) -> None:
+        self._total_bytes = 0
+        self._by_host: Counter[str] = Counter()
+
+    def take(self, host: str, size_bytes: int) -> None:
+        """Raises busy."""
+        is_full = self._total_bytes + size_bytes > RESERVED_BYTES
+        if is_full or self._by_host[host] + size_bytes > RESERVED_BYTES_PER_ADDRESS:
+            raise errors.busy()
+        self._total_bytes += size_bytes
+        self._by_host[host] += size_bytes
+
+    def give_back(self, host: str, size_bytes: int) -> None:
+        """Undo `take`."""
+        self._total_bytes -= size_bytes
+        self._by_host[host] -= size_bytes
+        if not self._by_host[host]:
+            del self._by_host[host]
+
+
+class Multiplexer:
+    """Takes over the connection of `request`, whose credentials hold for all calls."""
+
+    def __init__(self, request: ApiRequest) -> None:
+        self.request = request
+        self.channel = request.channel
+        self.site = self.channel.site
+        self.host = self.channel.host
+        self._transport = request.transport
+        self._scheduler = scheduler_of(self.site.reactor)
+        self._decoder = multiplex.Decoder(self._takes)
+        self._pending: OrderedDict[int, bytes] = OrderedDict()
+        self._pending_bytes = 0
+        #: This connection's part of the site's `bodies_bytes`.
+        self._counted_bytes = 0
+        self._calls: dict[int, MultiplexedCall] = {}
+        self._active: dict[MultiplexedCall, None] = {}
+        self._active_bytes = 0
+        #: The streams that found the connection blocked.
+        self.stalled: dict[MultiplexedSink, None] = {}
+        self._is_scheduled = self._is_draining = self._is_closed = False
+        self._ticked_s = self._used_s = self._now_s()
+        self._timer = self.channel.callLater(multiplex.HEARTBEAT_S, self._tick)
+        self._transport.write(SWITCHING % multiplex.PROTOCOL.encode())
+        request.on_gone(self._lost)
+
+    # ---- input
+
+    def received(self, data: bytes) -> None:
+        """Queue requests. A cancel takes effect at once, so a call that is still pending is never started."""
+        if self._is_closed or self._abort_if_stalled():
+            return
+        for call, kind, size_bytes, payload in self._decoder.feed(data):
+            if kind == multiplex.CANCEL:
+                self._cancel(call)
+            elif kind == multiplex.CREDIT and payload is not None:
+                if call in self._calls and (sink := self._calls[call].sink) is not None:
+                    sink.credit(int.from_bytes(payload[:4]))
+            elif kind != multiplex.REQUEST or call in self._calls or call in self._pending:
+                self._abort()
+                return
+            elif payload is None:
+                is_too_large = size_bytes > self.site.body_limit_bytes
+                self._refuse(
+                    call, errors.value_too_large(self.site.value_limit_bytes) if is_too_large else errors.busy()
+                )
+            else:
+                self._pending[call] = payload
+                self._pending_bytes += len(payload) + PENDING_CALL_BYTES
+        self.advance()
+
+    def _takes(self, size_bytes: int) -> bool:
+        has_room = size_bytes <= READ_AHEAD_BYTES or self.site.bodies_bytes <= BODIES_BYTES
+        return has_room and size_bytes <= self.site.body_limit_bytes
+
+    def _take_pending(self, call: int) -> bytes:
+        payload = self._pending.pop(call)
+        self._pending_bytes -= len(payload) + PENDING_CALL_BYTES
+        return payload
+
+    def _cancel(self, call: int) -> None:
+        if call in self._pending:
+            self._take_pending(call)
+            self._refuse(call, errors.withdrawn())
+        elif call in self._calls:
+            self._abandon(self._calls[call])
+
+    def _abandon(self, call: MultiplexedCall) -> None:
+        """An active call must not go on to take a lock. Parked ones may be thousands, so they take turns."""
+        if call in self._active:
+            call.abandon()
+        else:
+            self._scheduler.run(call.abandon, CANCEL_LANE)
+
+    def advance(self) -> None:
+        """Start the next call if there is room, and read only while input and output have room."""
+        if self._is_closed:
+            return
+        held_bytes = self._pending_bytes + self._decoder.buffered_bytes
+        self.site.bodies_bytes += held_bytes - self._counted_bytes
+        self._counted_bytes = held_bytes
+        most_bytes = PENDING_BYTES if self.site.bodies_bytes <= BODIES_BYTES else READ_AHEAD_BYTES
+        if self.channel.is_blocked or self._pending_bytes >= most_bytes:
+            self._transport.pauseProducing()
+        else:
+            self._transport.resumeProducing()
+        if self.stalled and not self.channel.is_blocked:
+            stalled, self.stalled = self.stalled, {}
+            for sink in stalled:
+                sink.resume()
+        self._schedule()
+
+    @property
+    def _can_start(self) -> bool:
+        return bool(self._pending) and self._active_bytes < ACTIVE_BYTES and not self.channel.is_blocked
+
+    def _schedule(self) -> None:
+        if self._can_start and not self._is_scheduled:
+            self._is_scheduled = True
+            self._scheduler.defer(self._start_next, self.site)
+
+    def _start_next(self) -> None:
+        self._is_scheduled = False
+        if self._can_start and not self._abort_if_stalled():
+            number = next(iter(self._pending))
+            payload = self._take_pending(number)
+            if self._is_draining:
+                self._refuse(number, errors.stopping())
+            else:
+                self._start(MultiplexedCall(self, number, payload))
+        self.advance()
+
+    def _start(self, call: MultiplexedCall) -> None:
+        self._calls[call.number] = call
+        self._active[call] = None
+        self._active_bytes += call.size_bytes
+        try:
+            self.site.api.serve(call)
+        except Exception:
+            log.failure("internal error in an API request; closing its connection")
+            self._abort()
+        call.body = b""
+
+    # ---- output
+
+    def send(self, call: int, kind: int, payload: bytes = b"") -> None:
+        """Write a frame."""
+        if not self._is_closed:
+            data = multiplex.encode(call, kind, payload)
+            self._transport.write(data)
+            self.channel.written(len(data))
+
+    def _refuse(self, call: int, error: errors.ApiError) -> None:
+        self.site.count_refusal(error)
+        self.send(call, error.status, error.encoded)
+
+    def deactivate(self, call: MultiplexedCall) -> None:
+        """A call is parked or has ended, which makes room for the next."""
+        if call in self._active:
+            del self._active[call]
+            self._active_bytes -= call.size_bytes
+            self._schedule()
+
+    def ended(self, call: MultiplexedCall) -> None:
+        """A call has had its last frame."""
+        del self._calls[call.number]
+        self.deactivate(call)
+        self._used_s = self._now_s()
+
+    # ---- the connection
+
+    def _now_s(self) -> float:
+        return self.site.backend.state.monotonic_ms() / 1000
+
+    def _tick(self) -> None:
+        if self._abort_if_stalled():
+            return
+        self._ticked_s = self._now_s()
+        self._timer = self.channel.callLater(multiplex.HEARTBEAT_S, self._tick)
+        if not self._calls and self._ticked_s - self._used_s >= REQUEST_TIMEOUT_S:
+            self._close()
+        elif (self._calls or self._pending or self._decoder.buffered_bytes) and not self.channel.is_blocked:
+            self.send(0, multiplex.HEARTBEAT)
+
+    def _abort_if_stalled(self) -> bool:
+        """An acquire that its client has completed elsewhere would take the lock again, for nobody."""
+        is_stalled = self._now_s() - self._ticked_s >= STALL_S
+        if is_stalled:
+            self._abort()
+        return is_stalled
+
+    def drain(self) -> None:
+        """Refuse new calls, end waits and streams with `stopping`, and close when no call is left."""
+        self._is_draining = True
+        for call in list(self._calls.values()):
+            interrupt, call.interrupt = call.interrupt, None
+            if interrupt is not None:
+                self._scheduler.run(interrupt, CANCEL_LANE)
+        if not self._calls and not self._pending and not self._decoder.buffered_bytes:
+            self._close()
+
+    def _close(self) -> None:
+        self._lost()
+        self.channel.loseConnection()
+
+    def _abort(self) -> None:
+        self._lost()
+        self.channel.abort()
+
+    def _lost(self) -> None:
+        if self._is_closed:
+            return
+        self._is_closed = True
+        if self._timer.active():
+            self._timer.cancel()
+        self._pending.clear()
+        self.stalled.clear()
+        self.site.bodies_bytes -= self._counted_bytes
+        for call in list(self._calls.values()):
+            self._abandon(call)
+
+
+class MultiplexedCall:
+    """A `Call` from a REQUEST frame: a method, a space, a target, a line feed and the body."""
+
+    clientproto = multiplex.PROTOCOL.encode()
+
+    def __init__(self, multiplexer: Multiplexer, number: int, payload: bytes) -> None:
+        self._multiplexer = multiplexer
+        self.number = number
+        self.size_bytes = len(payload) + CALL_BYTES
+        self.channel = multiplexer.channel
+        self.transport: Any = multiplexer.request.transport
+        line, _, self.body = payload.partition(b"\n")
+        self.method, _, target = line[:READ_AHEAD_BYTES].partition(b" ")
+        self.path, _, self._query = target.partition(b"?")
+        self._is_too_long = len(line) > READ_AHEAD_BYTES
+        self.is_gone = False
+        self.interrupt: Callable[[], None] | None = None
+        self.sink: MultiplexedSink | None = None
+        self._has_ended = False
+        self._on_gone: list[Callable[[], object]] = []
+        self._on_end: list[Callable[[], object]] = []
+
+    @property
+    def query(self) -> dict[bytes, list[bytes]]:
+        """Raises bad_request."""
+        if self._is_too_long:
+            raise errors.line_too_long()
+        # Latin-1 keeps the bytes as they are.
+        parsed = parse_qs(self._query.decode("latin-1"), keep_blank_values=True, encoding="latin-1")
+        return {name.encode("latin-1"): [each.encode("latin-1") for each in values] for name, values in parsed.items()}
+
+    @property
+    def peer(self) -> tuple[str, int]:
+        return self._multiplexer.request.peer
+
+    def getHeader(self, key: bytes, /) -> bytes | None:
+        if key == b"authorization":
+            return self._multiplexer.request.getHeader(key)
+        return b"application/json" if key == b"content-type" else None
+
+    def setHeader(self, name: bytes, value: bytes) -> None:
+        """Frames have no headers."""
+
+    def on_gone(self, act: Callable[[], object]) -> None:
+        self._on_gone.append(act)
+
+    def on_end(self, act: Callable[[], object]) -> None:
+        self._on_end.append(act)
+
+    def reserve(self) -> None:
+        reservations, host = self._multiplexer.site.reservations, self._multiplexer.host
+        reservations.take(host, self.size_bytes)
+        self.on_end(partial(reservations.give_back, host, self.size_bytes))
+
+    def park(self) -> None:
+        self._multiplexer.deactivate(self)
+
+    def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
+        if self._has_ended:
+            return
+        self._has_ended = True
+        self._multiplexer.send(self.number, status, body)
+        self._multiplexer.ended(self)
+        on_end, self._on_end, self._on_gone = self._on_end, [], []
+        self.interrupt = self.sink = None
+        for act in on_end:
+            act()
+
+    def begin(self, form: Form, stream: Stream, unread: Unread) -> None:
+        self.park()
+        self.sink = MultiplexedSink(self._multiplexer, self, stream, unread)
+        stream.open(self.sink)
+
+    def abandon(self) -> None:
+        """The client has cancelled it or left. It still gets its last frame."""
+        if self.is_gone:
+            return
+        self.is_gone = True
+        for act in self._on_gone:
+            act()
+        if self.sink is not None:
+            self.sink.finish()
+
+
+class MultiplexedSink:
+    """The `Sink` of a stream. It has a window of its own, so one that is not read does not block the others."""
+
+    def __init__(self, multiplexer: Multiplexer, call: MultiplexedCall, stream: Stream, unread: Unread) -> None:
+        self._multiplexer = multiplexer
+        self._call = call
+        self._stream = stream
+        self._unread = unread
+        self._unconfirmed_bytes = 0
+        call.on_end(self._let_go)
+
+    @property
+    def blocked(self) -> bool:
+        """Whether it must wait. If so, its stream is resumed later."""
+        if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
+            return True
+        if self._multiplexer.channel.is_blocked:
+            self._multiplexer.stalled[self] = None
+            return True
+        return False
+
+    def send(self, data: bytes) -> None:
+        """Write lines."""
+        self._multiplexer.send(self._call.number, multiplex.LINES, data)
+        self._unconfirmed_bytes += len(data)
+        if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
+            self._unread.owe(self)
+
+    def credit(self, size_bytes: int) -> None:
+        """The client has read so much."""
+        self._unconfirmed_bytes = max(self._unconfirmed_bytes - size_bytes, 0)
+        if self._unconfirmed_bytes < multiplex.WINDOW_BYTES:
+            self._unread.paid(self)
+            self.resume()
+
+    def resume(self) -> None:
+        """Give the stream a turn."""
+        self._stream.resumed()
+
+    def finish(self) -> None:
+        """End the call."""
+        self._call.reply(200, b"")
+
+    abort = finish
+
+    def cut(self) -> int:
+        """See `SlowConsumer`."""
+        return self._stream.cut()
+
+    def _let_go(self) -> None:
+        self._unread.paid(self)
+        self._multiplexer.stalled.pop(self, None)

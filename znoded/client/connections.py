@@ -1,0 +1,160 @@
+"""A client's connections: a few for any number of calls, and which call goes on which."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from znoded import multiplex
+from znoded.client.calls import CONNECT_TIMEOUT_S, Call
+from znoded.client.gate import Gate
+from znoded.client.http import Exchange, ProtocolError
+from znoded.client.io import Io, Stream
+from znoded.client.members import Member
+from znoded.client.multiplexed import Link
+from znoded.client.pool import Pool
+from znoded.forks import Origin
+
+#: Answers to the upgrade that say nothing about whether the member multiplexes.
+UNAVAILABLE = frozenset((429, 502, 503, 504))
+#: The default for `max_plain_waits`. With the other lanes it stays below 250 connections and 256 descriptors.
+PLAIN_WAITS = 180
+
+
+class Lane(NamedTuple):
+    """A kind of call. No call waits for one of another lane, nor shares a connection with another channel.
+
+    So many are under way at a time if the member multiplexes, and so many if each needs a connection.
+    """
+
+    name: str
+    channel: str
+    multiplexed: int
+    plain: int
+
+
+KEEP_ALIVE = Lane("keep-alives", "urgent", 256, 8)
+RELEASE = Lane("releases", "urgent", 128, 8)
+REQUEST = Lane("requests", "requests", 64, 16)
+#: For a lock, without waiting for it.
+TRY = Lane("tries", "waits", 128, 8)
+#: For a lock, or a stream. Its plain limit is the client's `max_plain_waits`.
+WAIT = Lane("waits", "waits", 1 << 62, PLAIN_WAITS)
+
+
+class Connections:
+    """Those of one client in one process. `current` gives the member that is to be asked."""
+
+    def __init__(
+        self, io: Io, current: Callable[[], Member], tls: Any, authorization: str | None, plain_waits: int
+    ) -> None:
+        self.origin = Origin()
+        self._io = io
+        self._current = current
+        self._tls = tls
+        self._authorization = authorization
+        self._links: dict[Member, list[Link]] = {}
+        #: Of the members that do not multiplex.
+        self._pools: dict[Member, Pool] = {}
+        lanes = (KEEP_ALIVE, RELEASE, REQUEST, TRY, WAIT)
+        self._gates = {lane: Gate(io, lane.multiplexed) for lane in lanes}
+        self._plain_gates = {lane: Gate(io, plain_waits if lane is WAIT else lane.plain) for lane in lanes}
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether a wait would have to queue for a connection."""
+        return self._current() in self._pools and self._plain_gates[WAIT].is_full
+
+    async def open(self, lane: Lane, timeout_s: float, queue_s: float | None = None) -> tuple[Call, float] | None:
+        """A call to the current member, and for how long it has queued.
+
+        None if it has queued for `queue_s`, or in vain because the member has changed. Raises OSError, ProtocolError
+        or TimeoutError if there is no connection within `timeout_s`.
+        """
+        member = self._current()
+        route = await self._route(member, lane, timeout_s)
+        gate = self._gate(route, lane)
+        began_s, is_queued = self._io.now_s(), gate.is_full
+        try:
+            await (gate.enter() if queue_s is None or not is_queued else self._io.within(queue_s, gate.enter()))
+        except TimeoutError:
+            return None
+        queued_s = self._io.now_s() - began_s
+        call: Call | None = None
+        try:
+            if is_queued:
+                if self.origin.is_inherited or self._current() != member:
+                    return None
+                route = await self._route(member, lane, timeout_s)
+                if self._gate(route, lane) is not gate:
+                    return None
+            if isinstance(route, Link):
+                call = route.open(gate.leave)
+            else:
+                call = await route.open(min(timeout_s, CONNECT_TIMEOUT_S), gate.leave)
+            return call, queued_s
+        finally:
+            if call is None:
+                gate.leave()
+
+    def close(self) -> None:
+        """Close the idle connections, and the others when their calls are closed."""
+        for link in [link for links in self._links.values() for link in links]:
+            link.retire()
+        while self._pools:
+            self._pools.popitem()[1].retire()
+
+    def _gate(self, route: Link | Pool, lane: Lane) -> Gate:
+        return (self._gates if isinstance(route, Link) else self._plain_gates)[lane]
+
+    async def _route(self, member: Member, lane: Lane, timeout_s: float) -> Link | Pool:
+        if member not in self._pools:
+            link = self._link(member, lane.channel)
+            if await link.connected(timeout_s):
+                return link
+        return self._pool(member)
+
+    def _link(self, member: Member, channel: str) -> Link:
+        """The channel's link, or an idle one, or a new one. So a client that does one thing at a time has only one."""
+        links = self._links[member] = [link for link in self._links.get(member, ()) if link.is_usable()]
+        fitting = [link for link in links if link.channel == channel and not link.is_idle]
+        fitting += [link for link in links if link.is_idle]
+        if not fitting:
+            fitting.append(Link(self._io, partial(self._upgrade, member)))
+            links += fitting
+        link = fitting[0]
+        link.channel = channel
+        link.keep()
+        return link
+
+    def _pool(self, member: Member) -> Pool:
+        if member not in self._pools:
+            self._pools[member] = Pool(self._io, partial(self._connect, member))
+        return self._pools[member]
+
+    async def _connect(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
+        host, port = member
+        stream = await self._io.within(timeout_s, self._io.connect(host, port, self._tls))
+        return stream, Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", self._authorization)
+
+    async def _upgrade(self, member: Member) -> Stream | None:
+        """A multiplexed connection; None if the member answers as to an ordinary request."""
+        stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
+        try:
+            stream.write(exchange.request("GET", multiplex.PATH, b"", upgrade=multiplex.PROTOCOL))
+            await self._io.within(multiplex.SILENCE_S, _answered(stream, exchange))
+        except BaseException:
+            stream.close()
+            raise
+        if exchange.status == 101:
+            return stream
+        stream.close()
+        if exchange.status in UNAVAILABLE:
+            raise ProtocolError(f"HTTP status {exchange.status}: the member has too many connections, or a proxy none")
+        return None
+
+
+async def _answered(stream: Stream, exchange: Exchange) -> None:
+    while not exchange.is_done:
+        list(exchange.receive(await stream.read()))

@@ -1,0 +1,238 @@
+"""The client's end of a multiplexed connection."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from itertools import count
+
+from znoded import multiplex
+from znoded.client.calls import IDLE_MOST_S
+from znoded.client.http import ProtocolError
+from znoded.client.io import Io, Signal, Stream
+
+#: Silence is counted in so many reads that time out, so that one stall of this process is not taken for it.
+SILENT_READS = 3
+
+
+class Link:
+    """One connection for any number of calls. It has a task only while it connects or has open calls."""
+
+    def __init__(self, io: Io, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
+        """`upgrade` connects, and gives None if the member does not multiplex."""
+        self.io = io
+        #: The kind of calls that it carries while it is not idle.
+        self.channel = ""
+        self._stream: Stream | None = None
+        self._failure: Exception | None = None
+        self._connected = io.signal()
+        self._is_connecting = True
+        self._decoder = multiplex.Decoder()
+        self._numbers = count(1)
+        #: Those that have not had their last frame.
+        self._calls: dict[int, SharedCall] = {}
+        #: The callers that wait for the connection, and the calls that are not closed.
+        self._users = 0
+        self._is_reading = self._is_retired = False
+        self._used_s = io.now_s()
+        io.spawn(self._connect(upgrade))
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing would be ahead of a new call."""
+        return not self._users and not self._calls
+
+    def is_usable(self) -> bool:
+        """Whether a new call can use it.
+
+        A request on a connection that the member has closed is never received, but nobody could tell from what comes of
+        it, and a transaction could not be sent again. So an idle one is checked first.
+        """
+        is_old = self.io.now_s() - self._used_s >= IDLE_MOST_S
+        if self.is_idle and (is_old or (self._stream is not None and self._stream.is_closed())):
+            self._fail(ConnectionError("the connection is closed"))
+        return self._failure is None
+
+    async def connected(self, timeout_s: float) -> bool:
+        """Whether the member multiplexes. Raises OSError, ProtocolError, TimeoutError."""
+        if self._is_connecting:
+            self._users += 1
+            try:
+                await self.io.within(timeout_s, self._connected.wait())
+            finally:
+                self._users -= 1
+        if self._failure is not None and not isinstance(self._failure, _NoUpgrade):
+            raise _copy(self._failure)
+        return self._failure is None
+
+    def open(self, on_close: Callable[[], None]) -> SharedCall:
+        """A new call."""
+        self._users += 1
+        return SharedCall(self, next(self._numbers), on_close)
+
+    def retire(self) -> None:
+        """Close it as soon as it has no user."""
+        self._is_retired = True
+        if not self._users:
+            self._fail(ConnectionError("the connection is closed"))
+
+    def keep(self) -> None:
+        """Undo `retire`."""
+        self._is_retired = False
+
+    # ---- for its calls
+
+    def start(self, call: SharedCall, request: bytes) -> None:
+        """Send a request, and read until every call has ended."""
+        self._calls[call.number] = call
+        self.write(call.number, multiplex.REQUEST, request)
+        if not self._is_reading:
+            self._is_reading = True
+            self.io.spawn(self._read())
+
+    def write(self, number: int, kind: int, payload: bytes = b"") -> None:
+        """Send a frame."""
+        if self._stream is not None:
+            self._stream.write(multiplex.encode(number, kind, payload))
+
+    def closed(self) -> None:
+        """A call is closed."""
+        self._users -= 1
+        if self._is_retired:
+            self.retire()
+
+    # ---- its tasks
+
+    async def _connect(self, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
+        failure: Exception = ConnectionError("connecting was cancelled")
+        try:
+            self._stream = await upgrade()
+            failure = _NoUpgrade()
+        except Exception as error:
+            failure = error
+        finally:
+            if self._stream is None or self._failure is not None or (self._is_retired and not self._users):
+                self._fail(failure)
+            self._is_connecting = False
+            self._connected.set()
+
+    async def _read(self) -> None:
+        failure: Exception = ConnectionError("reading was cancelled")
+        try:
+            while self._calls and self._stream is not None:
+                for number, kind, _, payload in self._decoder.feed(await self._receive(self._stream)):
+                    self._used_s = self.io.now_s()
+                    self._deliver(number, kind, payload or b"")
+        except OSError as error:
+            failure = error
+        finally:
+            self._is_reading = False
+            if self._calls:
+                self._fail(failure)
+
+    async def _receive(self, stream: Stream) -> bytes:
+        for _ in range(SILENT_READS):
+            with suppress(TimeoutError):
+                if data := await self.io.within(multiplex.SILENCE_S / SILENT_READS, stream.read()):
+                    return data
+                raise ConnectionError("the connection closed before the response arrived")
+        raise TimeoutError(f"the member sent nothing for {multiplex.SILENCE_S:g} s")
+
+    def _deliver(self, number: int, kind: int, payload: bytes) -> None:
+        if kind == multiplex.LINES and number in self._calls:
+            self._calls[number].received(200, payload, is_last=False)
+        elif kind >= 200 and number in self._calls:
+            self._calls.pop(number).received(kind, payload, is_last=True)
+
+    def _fail(self, failure: Exception) -> None:
+        self._failure = self._failure or failure
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            stream.close()
+        calls, self._calls = self._calls, {}
+        for call in calls.values():
+            call.failed(self._failure)
+
+
+class _NoUpgrade(ProtocolError):
+    """The member does not multiplex."""
+
+
+def _copy(failure: Exception) -> Exception:
+    """One exception that is raised in thousands of tasks would collect all their tracebacks."""
+    if not isinstance(failure, OSError | ProtocolError):
+        return failure
+    copy = type(failure)(*failure.args)
+    copy.__cause__ = failure
+    return copy
+
+
+class SharedCall:
+    """A `Call` on a link."""
+
+    def __init__(self, link: Link, number: int, on_close: Callable[[], None]) -> None:
+        self.number = number
+        self.status = 0
+        self._link = link
+        self._on_close = on_close
+        self._received: list[bytes] = []
+        self._is_open = False
+        self._failure: Exception | None = None
+        self._changed: Signal | None = None
+        self._unconfirmed_bytes = 0
+
+    @property
+    def is_done(self) -> bool:
+        return not (self._is_open or self._received or self._failure)
+
+    def send(self, method: str, target: str, body: bytes) -> None:
+        self._is_open = True
+        self._link.start(self, f"{method} {target}\n".encode() + body)
+
+    async def read(self) -> bytes:
+        if self._is_open and not self._received:
+            await self._change()
+        if self._failure is not None and not self._received:
+            raise _copy(self._failure)
+        data, self._received = b"".join(self._received), []
+        self._unconfirmed_bytes += len(data)
+        if self._is_open and self._unconfirmed_bytes >= multiplex.WINDOW_BYTES // 2:
+            self._link.write(self.number, multiplex.CREDIT, self._unconfirmed_bytes.to_bytes(4))
+            self._unconfirmed_bytes = 0
+        return data
+
+    def close(self) -> None:
+        if self._is_open:
+            self._link.write(self.number, multiplex.CANCEL)
+        self._link.closed()
+        self._on_close()
+
+    async def is_withdrawn(self) -> bool:
+        while self._is_open:
+            await self._change()
+        with suppress(ValueError, LookupError, TypeError):
+            return json.loads(b"".join(self._received))["error"]["withdrawn"] is True
+        return False
+
+    def received(self, status: int, data: bytes, *, is_last: bool) -> None:
+        """A frame has come."""
+        self.status = status
+        self._received.append(data)
+        self._is_open = not is_last
+        self._wake()
+
+    def failed(self, failure: Exception) -> None:
+        """The connection is gone."""
+        self._failure = failure
+        self._is_open = False
+        self._wake()
+
+    async def _change(self) -> None:
+        self._changed = self._link.io.signal()
+        await self._changed.wait()
+
+    def _wake(self) -> None:
+        changed, self._changed = self._changed, None
+        if changed is not None:
+            changed.set()

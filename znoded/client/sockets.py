@@ -1,0 +1,63 @@
+"""What the connections of every event loop need from the operating system."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import sys
+from collections.abc import Callable
+from weakref import WeakSet
+
+from znoded.forks import Origin, after_fork
+
+#: A connection on which nothing comes for 10 s is asked whether its other end is there, three times 5 s apart. So who
+#: waits for long at a member that vanished without a word asks another one. macOS names the first TCP_KEEPALIVE.
+KEEP_ALIVE = {"TCP_KEEPIDLE": 10, "TCP_KEEPALIVE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+
+_descriptors: WeakSet[Descriptor] = WeakSet()
+
+
+class Descriptor:
+    """The socket of a connection. `fileno` gives its number, or -1 once it is closed."""
+
+    def __init__(self, fileno: Callable[[], int]) -> None:
+        self.fileno = fileno
+        self.origin = Origin()
+        _descriptors.add(self)
+        connection = socket.socket(fileno=fileno())
+        try:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for name, value in KEEP_ALIVE.items():
+                if hasattr(socket, name):  # elsewhere it is the system's own time
+                    connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+        finally:
+            connection.detach()
+
+    def is_readable(self) -> bool:
+        """Whether bytes or the end are there to be read. The event loop may not have looked yet."""
+        if sys.platform == "win32":
+            return bool(select.select([self.fileno()], [], [], 0)[0])
+        poll = select.poll()
+        poll.register(self.fileno(), select.POLLIN)
+        return bool(poll.poll(0))
+
+
+def drop_inherited() -> None:
+    """Replace the parent's sockets with dead ones.
+
+    The server must see the connection close when the parent closes it. And an event loop that closed the real socket
+    here would shut it down for the parent, or remove it from the poller that they share.
+    """
+    inherited = [descriptor for descriptor in _descriptors if descriptor.origin.is_inherited]
+    if not inherited:
+        return
+    dead, peer = socket.socketpair()
+    with dead, peer:
+        for descriptor in inherited:
+            _descriptors.discard(descriptor)
+            if (number := descriptor.fileno()) >= 0:
+                os.dup2(dead.fileno(), number, inheritable=False)
+
+
+after_fork(drop_inherited)
