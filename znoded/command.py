@@ -6,6 +6,7 @@ import io
 import os
 import signal
 import sys
+from functools import partial
 from pkgutil import resolve_name
 
 import click
@@ -13,6 +14,7 @@ import click
 from znoded import __version__
 from znoded.cli.completion import register_shells
 from znoded.cli.suggestions import with_suggestion
+from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 
 #: Each is imported when it is used, so that one subcommand does not wait for the libraries of all others.
 SUBCOMMANDS = {
@@ -50,7 +52,19 @@ SUBCOMMANDS = {
     "tree": "znoded.cli.reading:tree_",
     "watch": "znoded.cli.watch:watch",
 }
+#: These run a server or open its files, and cannot be imported on Windows.
+SERVER_COMMANDS = ("check-config", "export", "import", "proxy", "recover", "restore", "serve")
 INTERRUPTED = 130
+
+
+def _load(name: str) -> click.Command:
+    """In the place of one that cannot run here is one that says so, whatever its arguments are."""
+    if name in SERVER_COMMANDS and not IS_POSIX:
+        any_arguments = {"ignore_unknown_options": True, "allow_extra_args": True}
+        refuse = partial(require_posix, f"znoded {name}")
+        return click.Command(name, any_arguments, refuse, help="Needs Linux or macOS.")
+    command: click.Command = resolve_name(SUBCOMMANDS[name])
+    return command
 
 
 class _Subcommands(click.Group):
@@ -58,11 +72,11 @@ class _Subcommands(click.Group):
         return sorted(SUBCOMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        return resolve_name(SUBCOMMANDS[cmd_name]) if cmd_name in SUBCOMMANDS else None
+        return _load(cmd_name) if cmd_name in SUBCOMMANDS else None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Wrap each summary. Click would cut it off at the end of the line."""
-        rows = [(name, resolve_name(place).get_short_help_str(sys.maxsize)) for name, place in SUBCOMMANDS.items()]
+        rows = [(name, _load(name).get_short_help_str(sys.maxsize)) for name in SUBCOMMANDS]
         with formatter.section("Commands"):
             formatter.write_dl(sorted(rows))
 
@@ -95,6 +109,9 @@ def main(arguments: list[str] | None = None) -> int:
     except click.ClickException as error:
         print(error.format_message(), file=sys.stderr)
         return error.exit_code
+    except UnsupportedPlatform as error:
+        print(error, file=sys.stderr)
+        return 1
     except click.Abort:
         return INTERRUPTED
     except MemoryError:

@@ -9,10 +9,8 @@ import click
 from znoded.backup.store import BackupError
 from znoded.cli.admin_client import AdminClient, admin_options
 from znoded.cli.backup_source import BackupSource, is_data_directory, source_options
-from znoded.cli.backup_verify import read_backup
 from znoded.cli.output import counted, json_option, print_json, print_line, print_table, time_text
 from znoded.feature_level import UpgradeNeeded
-from znoded.member.offline_tree import read_stopped
 from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
@@ -80,6 +78,9 @@ def compare(first: str, second: str, identity: str | None, s3_endpoint: str | No
 
 
 def _read(source: BackupSource) -> State:
+    from znoded.cli.backup_verify import read_backup  # these load the storage, which Windows cannot
+    from znoded.member.offline_tree import read_stopped
+
     try:
         tree = read_stopped(source.place) if is_data_directory(source.place) else read_backup(source, "read").tree
     except ArchiveDamaged as error:

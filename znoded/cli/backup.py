@@ -15,7 +15,6 @@ import click
 from znoded.backup.extras import S3
 from znoded.cli.admin_client import AdminClient, admin_options
 from znoded.cli.backup_source import BackupSource, source_options
-from znoded.cli.backup_verify import verify_backup
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.platforms import IS_POSIX, fsync, require_posix
@@ -40,6 +39,8 @@ def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | Non
     """
     if verify:
         require_posix("znoded backup --verify")
+        from znoded.cli.backup_verify import verify_backup
+
         verify_backup(BackupSource(file, identity, s3_endpoint))
         return
     if identity or s3_endpoint or file.startswith(S3):

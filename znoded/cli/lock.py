@@ -10,6 +10,7 @@ import click
 
 from znoded.cli.seconds import Seconds
 from znoded.cli.zk_client import Connection, connection_options, path_argument
+from znoded.platforms import IS_POSIX
 
 
 @click.command()
@@ -34,7 +35,7 @@ def lock(
     expire. The exit status is the command's, or 75 if the lock was not free within --wait, or 76 if the command had to
     be stopped.
     """
-    if sys.platform != "linux":  # elsewhere a process cannot keep track of all its descendants
+    if sys.platform != "linux" or not IS_POSIX:  # elsewhere a process cannot keep track of all its descendants
         raise click.ClickException("znoded lock needs Linux")
     from znoded.cli import lock_holder
 

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from znoded.platforms import IS_POSIX, fsync
 from znoded.recipes.subtree import MAX_BYTES
 
 FORMAT = 1
@@ -28,15 +29,15 @@ def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
         with open(descriptor, "w") as stream:
             json.dump(content, stream)
             stream.flush()
-            os.fsync(descriptor)
+            fsync(descriptor)
         os.replace(temporary, file)
     finally:
         with suppress(FileNotFoundError):
             os.unlink(temporary)
-    if sys.platform != "win32":  # which opens no directory
+    if IS_POSIX:  # Windows opens no directory
         directory = os.open(file.parent, os.O_RDONLY)
         try:
-            os.fsync(directory)
+            fsync(directory)
         finally:
             os.close(directory)
 
@@ -44,7 +45,7 @@ def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
 def load(file: Path, path: str) -> dict[str, bytes]:
     """What was saved for `path`. Raises OSError and ValueError."""
     with file.open("rb") as stream:
-        if sys.platform != "win32" and os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
+        if sys.platform != "win32" and IS_POSIX and os.fstat(stream.fileno()).st_uid not in (os.geteuid(), 0):
             raise ValueError("it belongs to another user")
         text = stream.read(MAX_FILE_BYTES)
     try:
