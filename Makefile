@@ -41,12 +41,11 @@ QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/s
 	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
 AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/migrate/test_data_dir.py
-
 # Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
 
 help: ## this list
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -73,6 +72,10 @@ lint: $(VENV)/installed-lint ## types and style
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy --strict
+	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin
+
+laptop: $(VENV)/installed-test ## the fixtures, the libraries and `znoded serve`: what the workflow runs on macOS
+	$(PYTEST) tests/testing tests/platforms tests/client
 
 interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## foreign clients, those that are installed; see tests/interop/README.md
 	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing

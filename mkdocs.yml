@@ -27,6 +27,7 @@ nav:
       - tutorial.md
       - comparison.md
       - guarantees.md
+      - platforms.md
   - Build an application:
       - fencing.md
       - service-discovery.md

@@ -1,4 +1,4 @@
-# Everything that is checked is in .ci/run. This file only provides a bare Debian machine.
+# Everything that is checked on Linux is in .ci/run. This file only provides a bare Debian machine, and a Mac.
 name: CI
 
 on:
@@ -34,3 +34,16 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: .ci/run
+
+  # What an application's developer runs on a laptop. It has not been run on macOS yet.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11" # the oldest has the fewest calls: macOS got os.waitid with 3.13
+      - run: make laptop PYTHON=python
