@@ -58,3 +58,13 @@ def test_a_lock_is_not_granted_to_the_session(house):
     assert not waiter.is_answered
     house.settle()
     assert waiter.answer()[1]["error"]["code"] == "session_expired"
+
+
+def test_a_keep_alive_for_many_confirms_only_those_that_live(house):
+    answer, other = house.done("session/create", {}), house.session()
+    begin_expiry(house, answer)
+    wrong_password = other[:-2] + ("AA" if other[-2:] != "AA" else "BB")
+    client = house.dial()
+    client.send("session/keepalives", {"sessions": [answer["session"], other, wrong_password]})
+    house.turn()
+    assert client.answer()[1]["alive"] == [False, True, False]

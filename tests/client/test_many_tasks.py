@@ -16,7 +16,7 @@ from znoded.client import Client, Events
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client
 
-SESSIONS, ON_ONE_LOCK, WATCHES = 50, 100, 300
+SESSIONS, ON_ONE_LOCK, WATCHES = 500, 100, 300
 TIMEOUT_S = 300.0
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Coroutine
 from typing import Any
 
@@ -28,7 +29,9 @@ class Wire(FakeStream):
         self.is_frozen = self._is_closing = False
 
     def write(self, data: bytes) -> None:
-        self.unsent += data if self._world.multiplexes else data.replace(b"/v1/multiplex", b"/v1/unknown")
+        self.unsent += (
+            data if self._world.multiplexes else re.sub(rb"/v1/(multiplex|session/keepalives)", b"/v1/new", data)
+        )
 
     def close(self) -> None:
         self._is_closing = True
@@ -139,6 +142,19 @@ def test_waiters_that_give_up_leave_nothing(multiplexes: bool) -> None:
     assert {outcome[0].code for _, outcome in timed} == {"lock_timeout"}
     assert world.queue == holder
     assert not world.house.site.answering
+
+
+@both
+def test_many_sessions_share_keep_alives_and_one_that_ends_is_lost_alone(multiplexes: bool) -> None:
+    world = World(multiplexes)
+    sessions = [world.result(world.client.session()) for _ in range(30)]
+    world.result(world.client.call("session/close", {"session": sessions[7].secret}))
+    world.pass_time(4)
+    assert [session for session in sessions if session.is_lost] == [sessions[7]]
+    world.pass_time(20)
+    assert [session for session in sessions if session.is_lost] == [sessions[7]]
+    assert all(int(session.id, 16) in world.house.member.tree.sessions for session in sessions[8:])
+    assert (world.house.site.requests["session_keepalive", "ok"] == 0) == multiplexes
 
 
 def test_a_cancel_that_the_server_confirms_needs_no_further_request() -> None:

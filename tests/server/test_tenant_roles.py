@@ -97,7 +97,15 @@ def cases(user):
 def test_the_tables_have_every_op(scene):
     answers = Answers(scene.member.state, limiter=None, backend=None, receipts=None)
     assert {*answers.by_op, *WRITES, Op.CHECK} == {*WIRE, *OTHER_OPS, *PATHLESS_OPS}
-    pathless = {"session/create", "session/keepalive", "session/close", "openapi.json", "multiplex", "lock/release"}
+    pathless = {
+        "session/create",
+        "session/keepalives",
+        "session/keepalive",
+        "session/close",
+        "openapi.json",
+        "multiplex",
+        "lock/release",
+    }
     tried = {route for _, route, _ in api_requests("/", "", 0)} | {"watch", "election/observe"}
     assert {path.removeprefix("/v1/") for path in DOCUMENT["paths"]} == tried | pathless
 

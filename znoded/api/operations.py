@@ -57,6 +57,11 @@ class Operations:
         await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
         return {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms, **after_barrier(self._backend)}
 
+    async def session_keepalives(self, asked: Fields, identities: Identities) -> Fields:
+        """The same for many sessions."""
+        alive = await self._sessions.keep_alive(asked["sessions"], KEEP_ALIVE_LANE)
+        return {"alive": alive, **after_barrier(self._backend)}
+
     async def session_close(self, asked: Fields, identities: Identities) -> Fields:
         """End it."""
         await self._sessions.close(await self._sessions.opened_by(asked["session"]))

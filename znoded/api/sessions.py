@@ -9,6 +9,7 @@ from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.jute.primitives import LONG
 from znoded.net.wall_clock import wall_ms
+from znoded.server.sessions import LiveSession
 from znoded.tree.proposals import close_unconnected
 from znoded.tree.sessions import Session, password_if_not_over, session_password
 from znoded.tree.tree import Tree
@@ -39,17 +40,27 @@ class Sessions:
 
     async def opened_by(self, secret: str) -> Session:
         """The session that a secret opens; it was heard of just now. Raises session_expired."""
-        session_id, password = _parse_secret(secret)
-        if session_id not in self._tree.sessions:
+        if _parse_secret(secret)[0] not in self._tree.sessions:
             await self._backend.fresh()
-        session = self._tree.sessions.get(session_id)
-        live = self._backend.state.sessions.get(session_id)
-        if session is None or live is None or not hmac.compare_digest(session.password, password):
-            raise errors.session_expired()
-        if session_id in self._tree.moves.ending:
+        live = self._live(secret)
+        if live is None:
             raise errors.session_expired()
         self._backend.sessions.heard(live)
-        return session
+        return self._tree.sessions[live.session_id]
+
+    async def keep_alive(self, secrets: list[str], lane: str) -> list[bool]:
+        """For each secret, whether the leader has confirmed its session. False is no proof that it has ended."""
+        heard = [self._live(secret) for secret in secrets]
+        self._backend.sessions.heard(*(live for live in heard if live is not None))
+        await self._backend.fresh(lane)
+        still = [None if live is None else self._live(secret) for secret, live in zip(secrets, heard, strict=True)]
+        return [live is not None and not live.closing for live in still]
+
+    def _live(self, secret: str) -> LiveSession | None:
+        session_id, _ = _parse_secret(secret)
+        if not is_open(self._tree, secret) or session_id in self._tree.moves.ending:
+            return None
+        return self._backend.state.sessions.get(session_id)
 
     async def close(self, session: Session) -> None:
         """End it; what it held is free then."""

@@ -16,6 +16,7 @@ from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST,
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError, basic
 from znoded.client.io import Io, Signal
+from znoded.client.keep_alives import KeepAlives
 from znoded.client.locks import Held, acquire
 from znoded.client.members import Member, Members, parse_members
 from znoded.client.sessions import KEEP_ALIVES, Session
@@ -37,7 +38,12 @@ PAUSE_SHARE = 0.2
 #: A stream of which nothing is heard for so long is broken: there is a progress line every ten seconds.
 STREAM_TIMEOUT_S = 25.0
 #: The requests that never queue behind others.
-URGENT = {"session/keepalive": KEEP_ALIVE, "session/close": RELEASE, "lock/release": RELEASE}
+URGENT = {
+    "session/keepalive": KEEP_ALIVE,
+    "session/keepalives": KEEP_ALIVE,
+    "session/close": RELEASE,
+    "lock/release": RELEASE,
+}
 NEW_CALL = "call the client again in this process"
 
 
@@ -84,6 +90,7 @@ class Client:
             io, lambda: members_in_turn[0], tls, authorization, max_plain_waits
         )
         self._own_connections = self._new_connections()
+        self._keep_alives = KeepAlives(self)
         #: How many tasks wait for each lock.
         self._waiters: Counter[str] = Counter()
         self._sessions: WeakSet[Session] = WeakSet()
@@ -116,6 +123,7 @@ class Client:
         if self._own_connections.origin.is_inherited:
             drop_inherited()
             self._own_connections = self._new_connections()
+            self._keep_alives = KeepAlives(self)
             self._waiters = Counter()
         return self._own_connections
 
@@ -206,7 +214,9 @@ class Client:
             # Nobody knows how old it is: several members may have been asked.
             asked_s = self.io.now_s()
             await self.call("session/keepalive", {"session": answer["session"]})
-        session = Session(self, answer["session"], answer["id"], answer["timeout_ms"], asked_s)
+        session = Session(
+            self, answer["session"], answer["id"], answer["timeout_ms"], asked_s, self._keep_alives, tenant
+        )
         self._sessions.add(session)
         return session
 

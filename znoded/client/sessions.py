@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from znoded.client.errors import ApiError, Unavailable
+from znoded.client.keep_alives import KeepAlives
 from znoded.forks import ForkError, Origin
 
 if TYPE_CHECKING:
@@ -26,13 +27,24 @@ class Session:
     counted from before the last request that was answered, so that the member cannot have heard of it any later.
     """
 
-    def __init__(self, client: Client, secret: str, id: str, timeout_ms: int, asked_s: float) -> None:
-        """`asked_s` is when it was asked for."""
+    def __init__(
+        self,
+        client: Client,
+        secret: str,
+        id: str,
+        timeout_ms: int,
+        asked_s: float,
+        keep_alives: KeepAlives | None = None,
+        tenant: str | None = None,
+    ) -> None:
+        """`asked_s` is when it was asked for. `keep_alives` is what it shares with the client's other sessions."""
         self.secret = secret
         self.id = id
         self.timeout_ms = timeout_ms
         self.lost_at_s = asked_s + timeout_ms / 1000
         self._client = client
+        self._keep_alives = keep_alives or KeepAlives(client)
+        self._tenant = tenant
         self._is_over = False
         self.origin = Origin()
         #: Called once if the session expires, or may have: whatever was held in it may be held by another.
@@ -60,6 +72,19 @@ class Session:
             await self._client.call("session/close", {"session": self.secret})
 
     async def _keep_alive(self) -> None:
+        self._keep_alives.session_count += 1
+        try:
+            await self._until_lost()
+        finally:
+            self._keep_alives.session_count -= 1
+        self._is_over = True
+        for told in self.on_lost:
+            try:
+                told()
+            except Exception:
+                log.exception("on_lost failed for the session %s", self.id)
+
+    async def _until_lost(self) -> None:
         interval_s = self.timeout_ms / 1000 / KEEP_ALIVES
         io = self._client.io
         while not self.is_lost:
@@ -69,21 +94,12 @@ class Session:
             asked_s = io.now_s()
             left_s = max(self.lost_at_s - asked_s, 0.001)
             try:
-                await io.within(left_s, self._ask(left_s))
+                await io.within(left_s, self._keep_alives.send(self.secret, self.timeout_ms, self._tenant, left_s))
             except (TimeoutError, Unavailable, ApiError, ForkError) as failure:
                 if isinstance(failure, ApiError) and failure.code == "session_expired":
                     break
             else:
                 self.lost_at_s = asked_s + self.timeout_ms / 1000
-        self._is_over = True
-        for told in self.on_lost:
-            try:
-                told()
-            except Exception:
-                log.exception("on_lost failed for the session %s", self.id)
-
-    async def _ask(self, within_s: float) -> None:
-        await self._client.call("session/keepalive", {"session": self.secret}, within_s=within_s)
 
     async def __aenter__(self) -> Session:
         return self

@@ -30,8 +30,10 @@ class UnconnectedSessions:
             self._expiry_log.connected(live, address)
             self._expiry_log.report([live])
 
-    def heard(self, live: LiveSession) -> None:
-        """A request has kept it alive."""
-        self._state.sessions.touch(live, self._state.monotonic_ms())
+    def heard(self, *sessions: LiveSession) -> None:
+        """A request has kept them alive."""
+        now_ms = self._state.monotonic_ms()
+        for live in sessions:
+            self._state.sessions.touch(live, now_ms)
         self._leases.report()
-        self._expiry_log.report([live])
+        self._expiry_log.report(sessions)

@@ -1,0 +1,78 @@
+"""The keep-alives of a client's sessions: those that fall due together share one request."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from znoded.client.errors import ApiError, Unavailable
+from znoded.client.io import Signal
+from znoded.forks import ForkError, Origin
+
+if TYPE_CHECKING:
+    from znoded.client.client import Client
+
+#: So many sessions send a request each.
+FEW_SESSIONS = 8
+#: With more, a keep-alive waits this share of its session's timeout for others, up to so many in one request.
+DELAY_SHARE, BATCH_SESSIONS = 0.01, 1000
+
+
+class Batch:
+    """One request. `alive` has the secrets that it has kept alive, when `done` is set."""
+
+    def __init__(self, done: Signal, until_s: float) -> None:
+        self.done = done
+        self.until_s = until_s
+        self.secrets: list[str] = []
+        self.alive: set[str] = set()
+
+
+class KeepAlives:
+    """Those of one client in one process."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._origin = Origin()
+        #: The sessions that are being kept alive.
+        self.session_count = 0
+        #: The batches that are not sent yet, by the timeout and the tenant of their sessions.
+        self._collecting: dict[tuple[int, str | None], Batch] = {}
+
+    async def send(self, secret: str, timeout_ms: int, tenant: str | None, within_s: float) -> None:
+        """Keep a session alive. Raises ApiError, Unavailable.
+
+        A batch only confirms. The session's own request decides about any that it does not confirm, so a server of
+        version 0.4 and a session in another cell need nothing else.
+        """
+        io = self._client.io
+        until_s = io.now_s() + within_s
+        if self.session_count > FEW_SESSIONS:
+            key = timeout_ms, tenant
+            batch = self._collecting.get(key)
+            if batch is None or len(batch.secrets) >= BATCH_SESSIONS:
+                batch = self._collecting[key] = Batch(io.signal(), until_s)
+                io.spawn(self._send_batch(batch, timeout_ms, tenant))
+            batch.secrets.append(secret)
+            await batch.done.wait()
+            if secret in batch.alive:
+                return
+        self._origin.check("this keep-alive")
+        await self._client.call("session/keepalive", {"session": secret}, within_s=max(until_s - io.now_s(), 0.001))
+
+    async def _send_batch(self, batch: Batch, timeout_ms: int, tenant: str | None) -> None:
+        io = self._client.io
+        try:
+            await io.sleep(DELAY_SHARE * timeout_ms / 1000)
+            if self._collecting.get((timeout_ms, tenant)) is batch:
+                del self._collecting[timeout_ms, tenant]
+            fields = {"sessions": batch.secrets, **({"tenant": tenant} if tenant else {})}
+            within_s = max(batch.until_s - io.now_s(), 0.001)
+            with suppress(ApiError, Unavailable, TimeoutError, ForkError):
+                self._origin.check("this keep-alive")
+                answer = await io.within(within_s, self._client.call("session/keepalives", fields, within_s=within_s))
+                batch.alive = {
+                    secret for secret, is_alive in zip(batch.secrets, answer["alive"], strict=True) if is_alive
+                }
+        finally:
+            batch.done.set()
