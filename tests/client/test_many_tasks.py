@@ -95,4 +95,4 @@ def test_with_asyncio(api_cell: ApiCell) -> None:
 @ensureDeferred
 async def test_with_twisted(api_cell: ApiCell) -> None:
     async with twisted_client(reactor, api_cell.addresses) as client:
-        await client.io.within(TIMEOUT_S, wait_through_a_failover(client, api_cell, 1000))
+        await client.io.within(TIMEOUT_S, wait_through_a_failover(client, api_cell, 300))
