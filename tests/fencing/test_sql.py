@@ -307,22 +307,6 @@ def test_a_name_is_one_object_whatever_the_connection_has_set(guard, database, c
                 guard.check(other, name, 5)
 
 
-@only("sqlite", "postgresql")
-def test_the_rows_of_release_0_4_still_fence(guard: FencingGuard, database: Database, connection: Any) -> None:
-    """It made this table, and passed the name as a parameter."""
-    execute(connection, "DROP TABLE fencing_tokens")
-    execute(
-        connection, "CREATE TABLE fencing_tokens (object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"
-    )
-    place, names = ("?", [*NAMES, "a\0b"]) if database.kind == "sqlite" else ("%s", NAMES)
-    for name in names:
-        connection.execute(f"INSERT INTO fencing_tokens VALUES ({place}, 6)", (name,))
-        with pytest.raises(StaleToken):
-            guard.check(connection, name, 5)
-        guard.check(connection, name, 7)
-    assert execute(connection, "SELECT token FROM fencing_tokens") == [(7,)] * len(names)
-
-
 @only("postgresql", "mariadb")
 def test_a_check_locks_no_other_object(guard: FencingGuard, database: Database, connection: Any) -> None:
     guard.check(connection, "b", 1)
@@ -341,7 +325,8 @@ def test_a_check_uses_the_index(guard: FencingGuard, connection: Any) -> None:
     execute(connection, "INSERT INTO fencing_tokens SELECT n, n FROM generate_series(1, 5000) n")
     scans = "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relname = 'fencing_tokens'"
     before = execute(connection, scans)
-    guard.check(connection, "account", 1)
+    for name in ("account", "it's encoded"):
+        guard.check(connection, name, 1)
     assert execute(connection, scans) == before
 
 

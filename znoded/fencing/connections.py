@@ -29,20 +29,23 @@ async def immediate(result: Any) -> Any:
 
 
 class Statements:
-    """Runs statements without parameters, in whatever transaction the connection has."""
+    """Runs statements in whatever transaction the connection has. `cursor` is that of the DB-API, if one is used."""
 
-    def __init__(self, run: Callable[[str], Any], rows: Callable[[Any], Any], resolve: Resolve) -> None:
+    def __init__(
+        self, run: Callable[..., Any], rows: Callable[[Any], Any], resolve: Resolve, cursor: Any = None
+    ) -> None:
+        self.cursor = cursor
         self._run = run
         self._rows = rows
         self._resolve = resolve
 
-    async def run(self, statement: str) -> Any:
+    async def run(self, statement: str, *arguments: Any) -> Any:
         """Returns what the driver does."""
-        return await self._resolve(self._run(statement))
+        return await self._resolve(self._run(statement, *arguments))
 
-    async def value(self, query: str) -> Any:
+    async def value(self, query: str, *arguments: Any) -> Any:
         """The value that a query of one column and at most one row returns; None if there is no row."""
-        rows = await self._resolve(self._rows(await self.run(query)))
+        rows = await self._resolve(self._rows(await self.run(query, *arguments)))
         if not rows:
             return None
         (value,) = rows[0].values() if isinstance(rows[0], Mapping) else rows[0]
@@ -56,24 +59,35 @@ async def statements_on(connection: Any, resolve: Resolve) -> AsyncIterator[Stat
         connection = await resolve(connection.connection())
     if hasattr(connection, "exec_driver_sql"):  # a connection of SQLAlchemy
         yield Statements(connection.exec_driver_sql, lambda result: result.fetchall(), resolve)
-    elif hasattr(connection, "fetchval"):  # asyncpg
+    elif hasattr(connection, "fetchval") and hasattr(connection, "fetchrow"):  # asyncpg
         yield Statements(connection.fetch, list, resolve)
-    elif hasattr(connection, "fetchall"):  # a cursor
-        yield Statements(connection.execute, lambda _: connection.fetchall(), resolve)
-    elif hasattr(connection, "cursor"):  # the DB-API, its asynchronous forms, and Django
+    elif callable(getattr(connection, "cursor", None)):  # the DB-API, its asynchronous forms, and Django
         cursor = await resolve(connection.cursor())
+        close = getattr(cursor, "close", lambda: None)
         try:
             if hasattr(cursor, "row_factory"):  # ask for tuples: psycopg 3 has its own way
-                cursor.row_factory = (lambda _: tuple) if hasattr(cursor, "pgresult") else None
-            yield Statements(cursor.execute, lambda _: cursor.fetchall(), resolve)
+                with suppress(AttributeError):  # a wrapper may be read-only
+                    cursor.row_factory = (lambda _: tuple) if hasattr(cursor, "pgresult") else None
+            yield _on_cursor(cursor, resolve)
         except BaseException:
             with suppress(Exception):  # the first error is the one to report
-                await resolve(cursor.close())
+                await resolve(close())
             raise
-        await resolve(cursor.close())
+        await resolve(close())
+    elif hasattr(connection, "fetchall"):  # a cursor
+        yield _on_cursor(connection, resolve)
     elif hasattr(connection, "run") and hasattr(connection, "prepare"):  # pg8000.native
         yield Statements(connection.run, list, resolve)
     else:
         raise TypeError(
             f"pass the connection, session or cursor that has the transaction, not {type(connection).__name__}"
         )
+
+
+def _on_cursor(cursor: Any, resolve: Resolve) -> Statements:
+    """An unbuffered cursor must be read to its end. An application's wrapper may only have `fetchone`."""
+
+    def rows(_: object) -> Any:
+        return cursor.fetchall() if hasattr(cursor, "fetchall") else list(iter(cursor.fetchone, None))
+
+    return Statements(cursor.execute, rows, resolve, cursor)

@@ -3,12 +3,18 @@
 The database itself is asked what it is and whether a transaction is open. Drivers and frameworks may be wrong about
 that, or not say. Statements have no parameters, because placeholders depend on the driver and on its configuration. A
 token is an integer, and `literal` encodes a name so that no setting of the connection changes how it is read.
+
+A name of another type than `str` is stored as the driver would store it as a parameter. Release 0.4 wrote such rows.
 """
 
 from __future__ import annotations
 
+import math
+import re
+import sys
 from contextlib import suppress
 from typing import Protocol
+from uuid import UUID
 
 from znoded.fencing.connections import Statements
 from znoded.fencing.errors import OutsideTransaction
@@ -17,13 +23,15 @@ from znoded.fencing.errors import OutsideTransaction
 _WHICH_DIALECT = "SELECT CASE WHEN '1' = 1 THEN 1 /*! + 1 */ ELSE 0 END AS dialect"
 _COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"  # SQLite's keys may be NULL else
 _NO_TRANSACTION = "begin a transaction first: the token check and the write must be atomic"
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9_./-]*")
+_Binary = bytes | bytearray | memoryview
 
 
 class Dialect(Protocol):
     """The guard's table in one kind of database. A `name` is what `literal` returned."""
 
-    def literal(self, object_name: bytes) -> str:
-        """An SQL expression for this UTF-8 text."""
+    async def literal(self, object_name: object) -> str:
+        """An SQL expression for the object's key. Raises TypeError."""
 
     async def create_table(self) -> None:
         """Create the table unless it exists, even if others do so at the same time."""
@@ -48,25 +56,38 @@ class _SQLite:
         self._sql = sql
         self._table = table
 
-    def literal(self, object_name: bytes) -> str:
-        """Not in hexadecimal, which SQLite would read in the file's encoding. Only the quote is special there."""
-        return "'" + object_name.decode().replace("'", "''").replace("\0", "' || char(0) || '") + "'"
+    async def literal(self, object_name: object) -> str:
+        """Text is not in hexadecimal, which SQLite would read in the file's encoding. Only the quote is special."""
+        if sqlite3 := sys.modules.get("sqlite3"):  # the application may have registered adapters
+            object_name = sqlite3.adapt(object_name, sqlite3.PrepareProtocol, object_name)
+        if isinstance(object_name, _Binary):
+            return f"x'{object_name.hex()}'"
+        if isinstance(object_name, float) and math.isfinite(object_name):
+            return float.__repr__(object_name)
+        return "'" + _utf8(object_name).decode().replace("'", "''").replace("\0", "' || char(0) || '") + "'"
 
     async def create_table(self) -> None:
         await self._sql.run(f"CREATE TABLE IF NOT EXISTS {self._table} {_COLUMNS}")
 
     async def advance(self, name: str, token: int) -> int | None:
-        await self._sql.run(_empty_write(self._table))
+        await self._sql.run(_empty_write(self._table, name))
+        if not await self._is_in_transaction():
+            raise OutsideTransaction(_NO_TRANSACTION)
+        await self._sql.run(_upsert(self._table, name, token))
+        return await self.read(name)
+
+    async def _is_in_transaction(self) -> bool:
+        """The flag is SQLite's own. Prefer it: after a failed statement, a pool may roll back or reconnect."""
+        if getattr(getattr(self._sql.cursor, "connection", None), "in_transaction", None) is True:
+            return True
         try:
             await self._sql.run("BEGIN")  # a savepoint would prove nothing: it begins a transaction here
         except Exception as error:
             if "within a transaction" not in _database_message(error):
                 raise
-        else:
-            await self._sql.run("COMMIT")
-            raise OutsideTransaction(_NO_TRANSACTION)
-        await self._sql.run(_upsert(self._table, name, token))
-        return await self.read(name)
+            return True
+        await self._sql.run("COMMIT")
+        return False
 
     async def read(self, name: str) -> int | None:
         token = await self._sql.value(_select(self._table, name))
@@ -82,9 +103,16 @@ class _PostgreSQL:
         self._sql = sql
         self._table = table
 
-    def literal(self, object_name: bytes) -> str:
-        """With the column's collation, or its index would not be used."""
-        return f"convert_from(decode('{object_name.hex()}', 'hex'), 'UTF8') COLLATE \"default\""
+    async def literal(self, object_name: object) -> str:
+        """A plain literal takes the column's type. An expression needs its collation, or no index would be used."""
+        if isinstance(object_name, _Binary):
+            object_name = f"\\x{object_name.hex()}"
+        elif self._sql.cursor is not None and not _has_own_text(object_name):
+            object_name = await self._sql.value("SELECT CAST(%s AS VARCHAR) AS name", (object_name,))
+        name = _utf8(object_name)
+        if _PLAIN_NAME.fullmatch(text := name.decode()):
+            return f"'{text}'"
+        return f"convert_from(decode('{name.hex()}', 'hex'), 'UTF8') COLLATE \"default\""
 
     async def create_table(self) -> None:
         """Despite IF NOT EXISTS, PostgreSQL fails a transaction that had to wait for another one to create it."""
@@ -95,7 +123,7 @@ class _PostgreSQL:
 
     async def advance(self, name: str, token: int) -> int | None:
         try:
-            await _use_savepoint(self._sql, self._table)
+            await _use_savepoint(self._sql, self._table, name)
             await self._sql.run(_upsert(self._table, name, token))
             return await self.read(name)  # in a pipeline, this is where an earlier statement's error arrives
         except Exception as error:
@@ -114,9 +142,10 @@ class _MariaDB:
         self._sql = sql
         self._table = table
 
-    def literal(self, object_name: bytes) -> str:
+    async def literal(self, object_name: object) -> str:
         """It is compared as bytes, whatever the column's collation."""
-        return f"CAST(x'{object_name.hex()}' AS BINARY)"
+        name = object_name if isinstance(object_name, _Binary) else _utf8(object_name)
+        return f"CAST(x'{name.hex()}' AS BINARY)"
 
     async def create_table(self) -> None:
         """A binary key, since the usual collations ignore case and trailing spaces."""
@@ -128,7 +157,7 @@ class _MariaDB:
 
     async def advance(self, name: str, token: int) -> int | None:
         try:
-            await _use_savepoint(self._sql, self._table)
+            await _use_savepoint(self._sql, self._table, name)
         except Exception as error:
             if not _is_about_savepoint(error):
                 raise
@@ -158,6 +187,21 @@ class _MariaDB:
         return _number(await self._sql.value(query))
 
 
+def _has_own_text(object_name: object) -> bool:
+    return isinstance(object_name, str | int | UUID) and not isinstance(object_name, bool)
+
+
+def _utf8(object_name: object) -> bytes:
+    """A primary key is a natural name too, and stands for its text."""
+    if isinstance(object_name, str):
+        return str.encode(object_name)
+    if isinstance(object_name, int):
+        return b"%d" % object_name
+    if isinstance(object_name, UUID):
+        return str(object_name).encode()
+    raise TypeError(f"an object's name is non-null text, bytes, an integer or a UUID, not {type(object_name).__name__}")
+
+
 def _upsert(table: str, name: str, token: int) -> str:
     return (
         f"INSERT INTO {table} AS known (object, token) VALUES ({name}, {token})"
@@ -169,15 +213,15 @@ def _select(table: str, name: str) -> str:
     return f"SELECT token FROM {table} WHERE object = {name}"
 
 
-def _empty_write(table: str) -> str:
+def _empty_write(table: str, name: str) -> str:
     """For a layer that begins a transaction before a write, as sqlite3 does, or commits after one."""
-    return f"UPDATE {table} SET token = token WHERE object = '' AND 1 = 0"
+    return f"UPDATE {table} SET token = token WHERE object = {name} AND 1 = 0"
 
 
-async def _use_savepoint(sql: Statements, table: str) -> None:
+async def _use_savepoint(sql: Statements, table: str, name: str) -> None:
     """Fails unless one transaction spans the three statements."""
     await sql.run("SAVEPOINT fencing_savepoint")
-    await sql.run(_empty_write(table))
+    await sql.run(_empty_write(table, name))
     await sql.run("RELEASE SAVEPOINT fencing_savepoint")
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Coroutine
 from typing import Any, TypeVar
-from uuid import UUID
 
 from znoded.fencing.connections import Resolve, awaited, immediate, statements_on
 from znoded.fencing.dialects import dialect_of
@@ -86,10 +85,10 @@ class _Table:
             await dialect.create_table()
 
     async def check(self, connection: Any, object_name: str, token: Token) -> None:
-        token, name = token_number(token), _utf8(object_name)
+        token = token_number(token)
         async with statements_on(connection, self._resolve) as sql:
             dialect = await dialect_of(sql, self._name)
-            highest = await dialect.advance(dialect.literal(name), token)
+            highest = await dialect.advance(await dialect.literal(object_name), token)
         if highest is None or highest < token:
             raise ValueError(
                 f"{self._name} did not store token {token} for {object_name!r:.80}: a column is too narrow,"
@@ -99,21 +98,9 @@ class _Table:
             raise StaleToken(object_name, token, highest)
 
     async def highest(self, connection: Any, object_name: str) -> int | None:
-        name = _utf8(object_name)
         async with statements_on(connection, self._resolve) as sql:
             dialect = await dialect_of(sql, self._name)
-            return await dialect.read(dialect.literal(name))
-
-
-def _utf8(object_name: object) -> bytes:
-    """A primary key is a natural name too, and stands for its text."""
-    if isinstance(object_name, str):
-        return object_name.encode()
-    if isinstance(object_name, int):
-        return b"%d" % object_name
-    if isinstance(object_name, UUID):
-        return str(object_name).encode()
-    raise TypeError(f"an object's name is non-null text, an integer or a UUID, not {type(object_name).__name__}")
+            return await dialect.read(await dialect.literal(object_name))
 
 
 def _complete(coroutine: Coroutine[Any, Any, T]) -> T:
