@@ -1,9 +1,13 @@
 """A CachedConfig that was started before a fork follows its subtree in the child, and the parent is not disturbed."""
 
+import copy
+import pickle
 import subprocess
 import sys
 
 import pytest
+
+from znoded.recipes import CachedConfig
 
 PROGRAM = """
 import sys
@@ -12,17 +16,17 @@ if "gevent-early" in case:
     from gevent import monkey; monkey.patch_all()
 if "gevent-late" in case:
     from gevent import monkey
-import ctypes, os, signal, time
+import atexit, ctypes, os, signal, subprocess, time
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 from znoded.recipes import CachedConfig
 
 def wait_until(condition):
     while not condition():
-        time.sleep(0.01)
+        (handler.sleep_func if handler else time.sleep)(0.01)
 
-def started(hosts):
-    client = KazooClient(hosts, auth_data=[("digest", "app:secret")])
+def started(hosts, handler=None):
+    client = KazooClient(hosts, handler=handler, auth_data=[("digest", "app:secret")])
     client.start(60)
     return client
 
@@ -32,15 +36,31 @@ writer = started(hosts)
 acl = [make_digest_acl("app", "secret", all=True)] if is_given else None
 writer.create(path + "/app", b"1", acl=acl, makepath=True)
 writer.stop()
-given = started(hosts + path) if is_given else None
+handler = None
+if "gevent-handler" in case:
+    from kazoo.handlers.gevent import SequentialGeventHandler
+    handler = SequentialGeventHandler()
+given = started(hosts + path, handler) if is_given else None
 config = CachedConfig(given or hosts + path, "/app", on_change=seen.append, jitter_s=0, timeout_s=60).start()
 closed = CachedConfig(given or hosts + path, "/app", timeout_s=60).start()
 closed.close()
 session = given and given.client_id
 
+if "preexec" in case and sys.platform == "linux":
+    count_threads = lambda: os.write(1, b"%d" % len(os.listdir("/proc/self/task")))
+    assert subprocess.run(["true"], preexec_fn=count_threads, stdout=subprocess.PIPE).stdout == b"1"
+
+first_pid = os.getpid()
 child = ctypes.PyDLL(None).fork() if "no-hooks" in case else os.fork()
 if not child:
     signal.alarm(100)
+    if "pid-reused" in case:
+        wait_until(lambda: config.is_current)
+        if os.fork():
+            config.close()
+            os._exit(os.wait()[1] != 0)
+        os.getpid = lambda: first_pid
+        signal.alarm(100)
     if "gevent-late" in case:
         monkey.patch_all()
     if "start" in case:
@@ -52,11 +72,15 @@ if not child:
     wait_until(lambda: config.is_current)
     assert seen == [{"": b"1"}, config.value] and config.value == {"": b"2"} and config.error is None
     assert closed.value == {"": b"1"} and not closed.is_current
+    if handler:
+        atexit._run_exitfuncs()
     config.close()
     assert not config.is_current
     if given and "no-hooks" not in case:
         given.stop()
     os._exit(0)
+if handler:  # its greenlets must run to keep the session
+    wait_until(lambda: os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT))
 assert os.waitpid(child, 0)[1] == 0
 started(hosts).set(path + "/app", b"3")
 wait_until(lambda: config.value == {"": b"3"})
@@ -65,7 +89,9 @@ os._exit(0)
 """
 CASES = [
     "unasked",
-    "given",
+    "given,preexec",
+    "given,gevent-handler",
+    "pid-reused",
     "start",
     "given,no-hooks",
     "gevent-early,unasked",
@@ -81,3 +107,12 @@ def test_a_child_follows_the_subtree(server, path, case):
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr
     assert "Traceback" not in done.stderr, done.stderr
+
+
+@pytest.mark.parametrize("duplicate", [copy.deepcopy, lambda config: pickle.loads(pickle.dumps(config))])
+def test_one_that_is_not_started_can_be_sent_to_a_spawned_process(server, client, path, duplicate):
+    client.create(f"{path}/app", b"1", makepath=True)
+    config = CachedConfig(server.address, f"{path}/app", timeout_s=60)
+    assert not config.is_current
+    with duplicate(config) as started:
+        assert started.value == {"": b"1"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import _thread
+import inspect
 import logging
 import math
 import os
@@ -76,8 +77,8 @@ class CachedConfig(Generic[T]):
         self._jitter_s = jitter_s
         self._timeout_s = timeout_s
         self._follower: _Follower[T] | None = None
-        #: By process id, since a child may inherit a mutex that is held.
-        self._mutexes = {os.getpid(): threading.Lock()}
+        #: By process id, since a child may inherit a mutex that is held. Empty until `start`, so it can be pickled.
+        self._mutexes: dict[int, threading.Lock] = {}
 
     @property
     def value(self) -> T:
@@ -141,10 +142,10 @@ class CachedConfig(Generic[T]):
         return self._mutexes.setdefault(os.getpid(), threading.Lock())
 
     def _is_first_use_in_child(self) -> bool:
-        if os.getpid() in self._mutexes:
+        if self not in _started or os.getpid() in self._mutexes:
             return False
         mutex = threading.Lock()
-        return self._mutexes.setdefault(os.getpid(), mutex) is mutex and self in _started
+        return self._mutexes.setdefault(os.getpid(), mutex) is mutex
 
     def _notice_fork(self) -> None:
         if self._is_first_use_in_child():
@@ -173,7 +174,11 @@ _started: set[CachedConfig[Any]] = set()
 
 
 def _follow_all_in_child() -> None:
+    frame = inspect.currentframe()
+    if frame and frame.f_back and frame.f_back.f_globals.get("__name__") == "subprocess":
+        return  # for a preexec_fn, which may need to be the only thread, as for unshare(2)
     for config in list(_started):
+        config._mutexes.clear()  # this process may have the id of an ancestor that has exited
         _thread.start_new_thread(config._follow_unasked, ())  # Thread.start would wait, and let other greenlets run
 
 

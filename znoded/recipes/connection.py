@@ -47,14 +47,12 @@ def hosts_of(client: Any) -> str:
 
 
 def _like(client: Any) -> Any:
-    """A new KazooClient for the same servers, with the same logins."""
-    handler = type(client.handler)()
+    """A new KazooClient for the same servers, with the same logins. Its default handler works on any thread."""
     return KazooClient(
         hosts_of(client),
         timeout=client._session_timeout / 1000,
-        handler=handler,
         sasl_options=client._connection.sasl_options,
-        connection_retry=_RETRY | {"sleep_func": handler.sleep_func},
+        connection_retry=_RETRY,
         **{name: getattr(client, name) for name in _SETTINGS},
     )
 
