@@ -18,7 +18,7 @@ from tests.fencing.resources import GuardedNumber, PlainNumber, require
 from tests.tree.test_checkpoint_tables import state
 from tests.tree.world import EPHEMERAL_SEQUENTIAL, START_MS, Client, World, create, delete
 from znoded.fencing import StaleToken
-from znoded.recipes.names import own, predecessor, prefixes
+from znoded.recipes.names import Queue, own, prefixes
 from znoded.recipes.tenure import Standing, Tenure
 from znoded.tree.lock_delay import Delays
 from znoded.tree.tree import Tree
@@ -328,7 +328,7 @@ class Worker:
         mine = own(children, own_id)
         if not mine:
             return "itself"
-        ahead = predecessor(children, own_id, mine[0])
+        ahead = Queue(children).predecessor(own_id, mine[0])
         if ahead is not None:
             return ahead
         token = self._model.house.stat(LOCK + b"/" + mine[0].name.encode()).czxid

@@ -37,7 +37,7 @@ def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.fencing.model.predecessor", lambda *_: None)
+    monkeypatch.setattr("znoded.recipes.names.Queue.predecessor", lambda *_: None)
     with pytest.raises(Violation, match="is not lost"):
         run_seeds(0, SEEDS)
 

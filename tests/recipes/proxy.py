@@ -6,11 +6,21 @@ import contextlib
 import socket
 import struct
 import threading
+import time
+from collections.abc import Iterator
 from typing import Self
 
 from tests.server_process import free_port
 
 _HEADER = struct.Struct(">iii")  # the length of the frame, the xid, the op
+
+
+def _ops(data: bytes) -> Iterator[int]:
+    at = 0
+    while at + _HEADER.size <= len(data):
+        length, _, op = _HEADER.unpack_from(data, at)
+        yield op
+        at += 4 + max(length, 0)
 
 
 class Proxy:
@@ -24,6 +34,8 @@ class Proxy:
         self._goes = threading.Event()
         self._goes.set()
         self._is_cut = False
+        #: If set, answers trickle: a hundred bytes at a time, after this pause.
+        self.pause_s = 0.0
         self._op_to_lose: int | None = None
         self.lost_answer = threading.Event()
         threading.Thread(target=self._accept, daemon=True).start()
@@ -76,9 +88,11 @@ class Proxy:
 
     def _pass(self, source: socket.socket, target: socket.socket, is_request: bool) -> None:
         with contextlib.suppress(OSError):
-            while data := source.recv(65536):
+            while data := source.recv(100 if self.pause_s and not is_request else 65536):
+                if self.pause_s and not is_request:
+                    time.sleep(self.pause_s)
                 self._goes.wait()
-                loses = is_request and len(data) >= _HEADER.size and _HEADER.unpack_from(data)[2] == self._op_to_lose
+                loses = is_request and self._op_to_lose in _ops(data)
                 if loses:
                     with contextlib.suppress(OSError):
                         source.shutdown(socket.SHUT_RDWR)

@@ -19,7 +19,6 @@ from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.jute.ops import Op
 from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedLock, SessionTimeoutUnknown, Standing, session
 from znoded.recipes.removal import remove_in_background
-from znoded.recipes.session import session_id
 
 
 def queue_of(client: KazooClient, path: str) -> list[str]:
@@ -250,7 +249,7 @@ def test_the_remaining_time_is_not_overstated_where_conf_is_not_allowed(
     client = connect(server.address, asked_s)
     with FencedLock(client, "/lock").acquire() as lease:
         assert 0 < lease.remaining_s <= granted_s
-    assert session.session_timeout_async(client, session_id(client)).get() == granted_s
+    assert lease.session_timeout_s == granted_s
     wait_until(lambda: "zk_global_sessions\t1\n" in client.command(b"mntr"))
 
 
@@ -266,16 +265,13 @@ def test_a_client_that_is_stopped_before_it_was_ever_connected_waits_no_longer(p
 
 
 def test_a_connection_that_breaks_while_a_place_is_given_up_leaves_nothing_behind(
-    client: KazooClient, path: str, monkeypatch: pytest.MonkeyPatch
+    connect: Connect, client: KazooClient, proxy: Proxy, path: str
 ) -> None:
-    lease = FencedLock(client, path).acquire()
-    known: list[Any] = [None]  # without a connection, the first time
-    monkeypatch.setattr(
-        "znoded.recipes.removal.session_id", lambda client: known.pop() if known else session_id(client)
-    )
-    remove_in_background(client, path, lease.node.rpartition("/")[2][len("fenced-") :][:32])
-    wait_until(lambda: not queue_of(client, path))
-    assert not known
+    holder = connect(proxy.address)
+    lease = FencedLock(holder, path).acquire()
+    proxy.lose_answer_to(Op.SYNC)
+    remove_in_background(holder, path, lease.node.rpartition("/")[2][len("fenced-") :][:32])
+    wait_until(lambda: not queue_of(client, path) and proxy.lost_answer.is_set())
 
 
 def test_rights_that_do_not_suffice_are_told_and_leave_nothing(client: KazooClient, path: str) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.recipes.names import ahead_by, own, parse, predecessor, prefixes, queue
+from znoded.recipes.names import Queue, ahead_by, own, parse, prefixes, queue
 
 ME = "0123456789abcdef0123456789abcdef"
 OTHER = "fedcba9876543210fedcba9876543210"
@@ -15,7 +15,7 @@ def pair(own_id: str, sequence: int, is_shared: bool = False) -> list[str]:
 def ahead(children: list[str], is_shared: bool = False) -> str | None:
     mine = own(children, ME)[0]
     assert mine.is_shared is is_shared
-    return predecessor(children, ME, mine)
+    return Queue(children).predecessor(ME, mine)
 
 
 def test_the_last_one_ahead_is_waited_for_and_nobody_else() -> None:

@@ -16,6 +16,7 @@ from tests.recipes.conftest import QUICK_RETRY, TIMEOUT_S, Connect
 from tests.recipes.proxy import Proxy
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
+from znoded.jute.ops import Op
 from znoded.recipes import FencedLock, Lease, Standing
 from znoded.testing.certificates import make_certificates
 
@@ -136,7 +137,7 @@ def test_a_lease_that_begins_without_contact_is_in_jeopardy(
 ) -> None:
     told = Told()
     with monkeypatch.context() as patch:
-        patch.setattr("znoded.recipes.lease.session_id", lambda _client: None)  # the connection has just broken
+        patch.setattr("znoded.recipes.holding.session_id", lambda _client: None)  # the connection has just broken
         lease = FencedLock(client, path, on_standing=told).acquire()
     assert told.next() is Standing.JEOPARDY
     assert told.next() is Standing.SAFE
@@ -144,14 +145,13 @@ def test_a_lease_that_begins_without_contact_is_in_jeopardy(
 
 
 def test_a_connection_that_breaks_behind_a_confirmation_costs_no_lease(
-    client: KazooClient, path: str, monkeypatch: pytest.MonkeyPatch
+    connect: Connect, proxy: Proxy, path: str
 ) -> None:
-    lease = FencedLock(client, path).acquire()
-    asked: list[Any] = []
-    monkeypatch.setattr("znoded.recipes.lease.session_id", asked.append)  # None, as without a connection
-    wait_until(lambda: len(asked) > 1)
-    assert lease.standing is Standing.SAFE
-    lease.release()
+    told = Told()
+    with FencedLock(connect(proxy.address), path, on_standing=told).acquire():
+        proxy.lose_answer_to(Op.SYNC)
+        assert told.next() is Standing.JEOPARDY
+        assert told.next() is Standing.SAFE
 
 
 def test_reads_of_a_member_that_is_cut_off_are_no_contact(

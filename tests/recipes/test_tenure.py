@@ -73,3 +73,15 @@ def test_it_knows_when_to_look_again() -> None:
     lease.contact_lost(101.0)
     assert lease.changes_in_s(101.0) == 1.0
     assert lease.changes_in_s(200.0) == 0.0
+
+
+def test_a_live_session_prolongs_a_jeopardy_but_does_not_end_it() -> None:
+    held = tenure(grace_s=6.0)
+    held.session_heard(101.0, 101.0)
+    assert held.standing(105.0) is Standing.JEOPARDY
+    for now_s in (106.0, 111.0, 116.0):
+        held.session_heard(now_s, now_s)
+        assert held.standing(now_s) is Standing.JEOPARDY
+    assert held.ends_s == 122.0
+    held.heard(116.0, 117.0)
+    assert held.standing(117.0) is Standing.SAFE

@@ -34,7 +34,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.stat import Stat
-from znoded.recipes.names import own, predecessor, prefixes
+from znoded.recipes.names import Queue, own, prefixes
 from znoded.recipes.tenure import Standing, Tenure
 
 WORKERS = 3
@@ -184,7 +184,7 @@ class Worker(Client):
             paths = [path_of(prefix) for prefix in prefixes(self._own_id, False)]
             ephemeral = int(CreateFlags.EPHEMERAL_SEQUENTIAL)
             self._ask_about(calls.all_or_none(*[calls.create(path, b"", ephemeral) for path in paths]))
-        elif predecessor(children, self._own_id, mine[0]) is None:
+        elif Queue(children).predecessor(self._own_id, mine[0]) is None:
             self._node = path_of(mine[0].name)
             self._ask_about(calls.read(Op.EXISTS, self._node, False))
 

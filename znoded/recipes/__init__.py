@@ -8,6 +8,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError("znoded.recipes needs kazoo: pip install 'znoded[recipes]'", name="kazoo") from error
 
+from znoded.forks import ForkError
 from znoded.recipes.cached_config import CachedConfig
 from znoded.recipes.election import FencedElection, Leader
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ConfigUnavailable, LeaseLost, SessionTimeoutUnknown
@@ -25,6 +26,7 @@ __all__ = [
     "FencedLock",
     "FencedReadLock",
     "FencedWriteLock",
+    "ForkError",
     "GuardedTransaction",
     "Leader",
     "Lease",

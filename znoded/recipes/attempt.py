@@ -3,33 +3,35 @@
 from __future__ import annotations
 
 import uuid
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from kazoo.exceptions import (
-    AuthFailedError,
     ConnectionClosedError,
     ConnectionLoss,
+    NodeExistsError,
     NoNodeError,
     RolledBackError,
     SessionExpiredError,
 )
-from kazoo.protocol.states import KeeperState
 
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection
+from znoded.recipes.dispatcher import Dispatcher, Reply, Send
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
 from znoded.recipes.lease import CONFIRMATIONS, Lease, OnStanding
-from znoded.recipes.names import Contender, own, predecessor, prefixes
+from znoded.recipes.listings import Listings
+from znoded.recipes.names import Contender, own, prefixes
+from znoded.recipes.per_client import per_client
 from znoded.recipes.removal import remove_in_background
-from znoded.recipes.session import UNANSWERED, session_id, session_timeout_async
+from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.tenure import Tenure
+from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import watching
 
 #: How long a failed attempt waits for its place in the queue to be gone, which goes on behind its back then.
 TIDY_PATIENCE_S = 1.0
-#: Kazoo tells no listener that a client is closed that was not connected: one has to look.
-CLOSED_POLL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,51 +57,42 @@ class Attempt:
 
     def __init__(self, connection: Connection, wanted: Wanted, timeout_s: float | None, waits: bool) -> None:
         self._wanted = wanted
-        self._cluster = connection
+        self._recipe_connection = connection
         self._client = connection.client
-        self._watching = watching(self._client)
+        self._dispatcher = per_client(self._client, Dispatcher)
         self._timeout_s = timeout_s
         self._ends_s = None if timeout_s is None else wanted.clock.now_s() + timeout_s
         self._waits = waits
         self._wake: Event = self._client.handler.event_object()
+        self._wakeups = per_client(self._client, Wakeups)
         self._is_cancelled = False
         self._own_id = ""
-        self._create: Any = None
-        self._session = 0
-        self._nodes: list[str] = []
-        self._awaited = ""
-        self._is_awaited_gone = False
+        #: The request that makes this contender's znodes, and those once they are known.
+        self._create: Reply | None = None
+        self._place: list[Contender] = []
         self._owes_handover = False
-
-    def _happened(self, event: Any) -> None:
-        """On one of Kazoo's threads: an event of a znode that an attempt waits for, or of the connection."""
-        if event.path is None or event.path.rpartition("/")[2] == self._awaited:
-            self._is_awaited_gone = True
-            self._wake.set()
 
     def cancel(self) -> None:
         """Have `run` raise AcquireCancelled, unless it has the lock already."""
-        self._is_cancelled = True
-        self._wake.set()
+        if not self._recipe_connection.origin.is_inherited:
+            self._is_cancelled = True
+            self._wake.set()
 
     def run(self) -> Lease | None:
         """The lease; None if somebody else has the lock and this attempt does not wait. Raises as `acquire` does."""
-        self._client.add_listener(self._connection_changed)
         lease: Lease | None = None
         try:
-            self._cluster.wait(lambda: self._wait(0.0))
-            with self._watching.listening(self._happened):
+            self._recipe_connection.wait(lambda: self._wait(0.0))
+            with self._wakeups.taking_part(self._wake):
                 lease = self._contend()
             return lease
         finally:
-            self._client.remove_listener(self._connection_changed)
-            if lease is None and self._create is not None:
-                self._wanted.clock.wait(self._leave(), TIDY_PATIENCE_S if self._client.connected else 0.0)
+            if lease is None and (is_gone := self._leave()):
+                self._wanted.clock.wait(is_gone, TIDY_PATIENCE_S if self._client.connected else 0.0)
 
     def _contend(self) -> Lease | None:
         while True:
             try:
-                self._await_connection()
                 return self._in_this_session()
             except UNANSWERED:
                 pass  # the place in the queue is found again by the id in its name
@@ -107,105 +100,127 @@ class Attempt:
                 raise
             except (SessionExpiredError, NoNodeError, _PlaceLost):
                 self._leave()
-                self._create = None
 
     def _in_this_session(self) -> Lease | None:
         wanted = self._wanted
-        place = self._place()
-        self._nodes = [f"{wanted.path}/{each.name}" for each in place]
-        timeout_s = self._ask(session_timeout_async(self._client, self._session))
+        session = self._take_place()
+        self._await(per_client(self._client, SessionTimeout).ask())  # to fail before a long wait, not after it
         while True:
-            asked_s = wanted.clock.now_s()
-            children = self._ask(self._client.get_children_async(wanted.path))
-            mine = own(children, self._own_id)
-            if mine != place:
+            queue = self._await(per_client(self._client, Listings).ask(wanted.path))
+            if not all(each.name in queue.names for each in self._place):
                 raise _PlaceLost
-            ahead = predecessor(children, self._own_id, mine[0])
+            ahead = queue.predecessor(self._own_id, self._place[0])
+            del queue  # thousands of waiters must not keep a listing each
             if ahead is None and not self._owes_handover:
-                break
+                return self._lease(session)
             if ahead is None:
                 self._await_handover()
             elif self._waits:
                 self._owes_handover = wanted.handover_s > 0
-                self._await_end_of(ahead)
+                self._await_end_of(ahead, session)
             else:
                 return None
-        self._ask(self._client.sync_async(self._nodes[0]))
-        stat = self._ask(self._client.exists_async(self._nodes[0]))
-        if stat is None or stat.ephemeralOwner != self._session:
+
+    def _lease(self, session: int | None) -> Lease:
+        """Nobody is ahead. The lease counts from the request that finds the znode still there."""
+        wanted, nodes = self._wanted, self._nodes()
+        granted = per_client(self._client, SessionTimeout).ask()
+        timeout_s = self._await(granted)
+        sent_s = 0.0
+
+        def send() -> list[Any]:
+            nonlocal sent_s
+            sent_s = wanted.clock.now_s()
+            return [self._client.sync_async(nodes[0]), self._client.exists_async(nodes[0])]
+
+        reply = self._dispatcher.submit(send)
+        stat = self._await(reply)
+        if stat is None or stat.ephemeralOwner != session or reply.session != session:
             raise _PlaceLost
+        if granted.epoch != self._dispatcher.epoch:
+            raise ConnectionLoss
         return Lease(
-            self._cluster,
+            self._recipe_connection,
             wanted.path,
-            self._nodes,
+            nodes,
             self._own_id,
             stat.czxid,
             stat.ephemeralOwner,
-            Tenure(asked_s, timeout_s, wanted.grace_s),
+            Tenure(sent_s, timeout_s, wanted.grace_s),
             timeout_s / CONFIRMATIONS,
             wanted.on_standing,
             wanted.clock,
         )
 
-    def _place(self) -> list[Contender]:
-        """This contender's znodes, made now or by an earlier request whose answer was lost."""
-        path = self._wanted.path
-        session = session_id(self._client)
-        if session is None:
-            raise ConnectionLoss
-        if self._create is not None:
-            if session != self._session:
+    def _take_place(self) -> int | None:
+        """Make this contender's znodes, or find those of a request whose answer was lost. Returns their session."""
+        client, path = self._client, self._wanted.path
+        if self._create is not None and not self._place:
+            self._place = own(
+                self._ask(lambda: [client.sync_async(path), client.get_children_async(path)]), self._own_id
+            )
+            if len(self._place) != len(self._prefixes()):
+                self._place = []
                 raise _PlaceLost
-            found = self._found(path)
-            if len(found) == len(self._prefixes()):
-                return found
-            if found:
-                raise _PlaceLost
-        self._own_id = uuid.uuid4().hex
-        self._session = session
-        while True:
-            self._create = self._create_async()
-            results = self._ask(self._create)
+        while self._create is None:
+            self._own_id = uuid.uuid4().hex
+            self._create = self._dispatcher.submit(self._send_create)
+            results = self._await(self._create)
             failures = [each for each in results if isinstance(each, Exception)]
             if not failures:
-                return own((node.rpartition("/")[2] for node in results), self._own_id)
+                self._place = own((node.rpartition("/")[2] for node in results), self._own_id)
+                break
+            self._create = None
             if not any(isinstance(each, NoNodeError) for each in failures):
                 raise next(each for each in failures if not isinstance(each, RolledBackError))
-            self._ask(self._client.ensure_path_async(path))
+            with suppress(NodeExistsError):
+                self._ask(lambda: [client.create_async(path, makepath=True)])
+        return self._create.session
 
-    def _found(self, path: str) -> list[Contender]:
-        """This contender's znodes, once a request whose answer was lost has been settled."""
-        self._ask(self._client.sync_async(path))
-        try:
-            return own(self._ask(self._client.get_children_async(path)), self._own_id)
-        except NoNodeError:
-            return []
+    def _leave(self) -> Event | None:
+        """Leave the queue; the event is set once that is done. None if this process has nothing there."""
+        create, nodes = self._create, self._nodes()
+        self._create, self._place = None, []
+        if create is None or self._recipe_connection.origin.is_inherited:
+            return None
+        return remove_in_background(self._client, self._wanted.path, self._own_id, nodes)
 
-    def _leave(self) -> Event:
-        """Leave the queue; the event is set once that is done."""
-        nodes, self._nodes = self._nodes, []
-        return remove_in_background(self._client, self._wanted.path, self._own_id, nodes, self._create)
+    def _nodes(self) -> list[str]:
+        return [f"{self._wanted.path}/{each.name}" for each in self._place]
 
     def _prefixes(self) -> tuple[str, ...]:
         return prefixes(self._own_id, self._wanted.is_shared, self._wanted.curator_read_write)
 
-    def _create_async(self) -> Any:
+    def _send_create(self) -> list[Any]:
         transaction = self._client.transaction()
         for prefix in self._prefixes():
             transaction.create(f"{self._wanted.path}/{prefix}", self._wanted.identifier, ephemeral=True, sequence=True)
-        return transaction.commit_async()
+        return [transaction.commit_async()]
 
     # ---- waiting
 
-    def _await_end_of(self, name: str) -> None:
-        """Wait until the znode is gone, or something else happens that is worth a look."""
-        self._awaited, self._is_awaited_gone = name, False
-        try:
-            self._ask(self._client.get_async(f"{self._wanted.path}/{name}", watch=self._watching.happened))
-        except NoNodeError:
-            return
-        while not self._is_awaited_gone:
-            self._wait()
+    def _await_end_of(self, name: str, session: int | None) -> None:
+        """Wait until the znode changes, or the session. A reconnect renews the watch without waking this thread."""
+        watcher, node = watching(self._client), f"{self._wanted.path}/{name}"
+        is_over, latest = Reply(), Reply()
+
+        def watch() -> None:
+            nonlocal latest
+            self._dispatcher.withdraw(latest)
+            latest = self._dispatcher.submit(lambda: [self._client.get_async(node, watch=watcher.happened)])
+            latest.then(watched)
+
+        def watched(reply: Reply) -> None:
+            if reply.error or reply.session != session:
+                is_over.finish([None], reply.error or _PlaceLost())
+
+        with watcher.listening(lambda _event: is_over.finish([None]), name), self._dispatcher.after_each_loss(watch):
+            try:
+                watch()
+                with suppress(NoNodeError):
+                    self._await(is_over)
+            finally:
+                self._dispatcher.withdraw(latest)
 
     def _await_handover(self) -> None:
         """The last holder's znodes may have been deleted under it, which it learns no sooner than this attempt."""
@@ -215,21 +230,21 @@ class Attempt:
             self._wait(left_s)
         self._owes_handover = False
 
-    def _await_connection(self) -> None:
-        while not self._client.connected:
-            state = self._client.client_state
-            if state == KeeperState.CLOSED:
-                raise ConnectionClosedError("the client is closed")
-            if state == KeeperState.AUTH_FAILED:
-                raise AuthFailedError("the client failed to authenticate")
-            self._wait(CLOSED_POLL_S)
+    def _ask(self, send: Send) -> Any:
+        return self._await(self._dispatcher.submit(send))
 
-    def _ask(self, answer: Any) -> Any:
-        """The answer to a request, however long the connection is away, or what it raises."""
-        answer.rawlink(lambda _answer: self._wake.set())
-        while not answer.ready():
-            self._wait()
-        return answer.get()
+    def _await(self, reply: Reply) -> Any:
+        """The result, however long the connection is away. A request that nobody waits for any more is not sent."""
+        try:
+            reply.then(lambda _reply: self._wakeups.wake(self._wake))
+            while not reply.is_done:
+                self._wait()
+        except BaseException:
+            if self._dispatcher.withdraw(reply) and reply is self._create:
+                self._create = None
+            raise
+        self._recipe_connection.origin.check("this acquire")  # greenlets survive a fork
+        return reply.result()
 
     def _wait(self, most_s: float | None = None) -> None:
         """Wait for whatever happens next. Raises AcquireTimeout or AcquireCancelled."""
@@ -240,8 +255,4 @@ class Attempt:
         if remaining_s is not None and remaining_s <= 0:
             raise AcquireTimeout(f"timed out after {self._timeout_s} s waiting for {self._wanted.path}")
         clock.wait(self._wake, min((each for each in (remaining_s, most_s) if each is not None), default=None))
-        self._wake.clear()
-
-    def _connection_changed(self, state: Any) -> None:
-        """On Kazoo's connection thread."""
-        self._wake.set()
+        self._wakeups.woke(self._wake)

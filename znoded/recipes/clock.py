@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from typing import Protocol
 
@@ -29,12 +30,19 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The machine's clock since its start. Where there is such a one, it goes on while the machine sleeps."""
-
-    _ID = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+    """A monotonic clock that goes on while the machine sleeps, as a session's timeout does."""
 
     def now_s(self) -> float:
-        return time.clock_gettime(self._ID)
+        # Linux has CLOCK_BOOTTIME for that. On macOS CLOCK_MONOTONIC counts sleep, and `time.monotonic` does not.
+        # Windows has neither, and there `time.monotonic` counts it.
+        if sys.platform != "win32" and hasattr(time, "clock_gettime"):
+            for name in ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC"):
+                if hasattr(time, name):
+                    return time.clock_gettime(getattr(time, name))
+        return time.monotonic()
 
     def wait(self, event: Event, timeout_s: float | None) -> None:
         event.wait(timeout_s)
+
+
+SYSTEM_CLOCK = SystemClock()

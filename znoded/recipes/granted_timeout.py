@@ -58,13 +58,17 @@ def _from_trial_session(connection: Any, wanted_ms: int) -> int | None:
 
 
 def _connect(client: Any) -> Any:
-    """Not by `client.command`, which with TLS looks for the port in the server's certificate."""
     connected = client._connection._socket
     peer = connected.getpeername()[:2]
+    return connect(client, getattr(connected, "server_hostname", None) or peer[0], peer, client._session_timeout / 1000)
+
+
+def connect(client: Any, host: str, address: tuple[str, int], timeout_s: float) -> Any:
+    """A socket with the client's TLS settings. `client.command` would look for the port in the certificate."""
     return client.handler.create_connection(
-        peer,
-        hostname=getattr(connected, "server_hostname", None) or peer[0],
-        timeout=client._session_timeout / 1000,
+        address,
+        hostname=host,
+        timeout=timeout_s,
         use_ssl=client.use_ssl,
         ca=client.ca,
         certfile=client.certfile,

@@ -6,16 +6,27 @@ from typing import Any, Self
 
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 
+from znoded.forks import Origin
+from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost
+from znoded.recipes.per_client import per_client
 
 #: Nobody sets the data of a lock's znode. Who does takes its place from the holder.
 HELD_VERSION = 0
+
+
+def check_process(origin: Origin, node: str) -> None:
+    """Raises LeaseLost in a forked process."""
+    if origin.is_inherited:
+        raise LeaseLost(f"{node} belongs to the process from which this one was forked: acquire the lock here")
 
 
 class GuardedTransaction:
     """Kazoo's transaction, with a check of the lock in front. As a context manager it commits at the block's end."""
 
     def __init__(self, client: Any, node: str, token: int) -> None:
+        self._client = client
+        self._origin = Origin()
         self._token = token
         self._node = node
         self._transaction = client.transaction()
@@ -45,7 +56,8 @@ class GuardedTransaction:
         Raises LeaseLost if the lock is not held any more, and what Kazoo raises for the operation that failed else.
         After a ConnectionLoss nobody knows whether it was carried out.
         """
-        results = self._transaction.commit()
+        check_process(self._origin, self._node)
+        results = per_client(self._client, Dispatcher).call(lambda: [self._transaction.commit_async()])
         if isinstance(results[0], NoNodeError | BadVersionError):
             raise LeaseLost(f"{self._node} with token {self._token} no longer holds its lock")
         for result in results:

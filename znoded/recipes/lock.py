@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import threading
 from contextvars import ContextVar
 from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.forks import Origin
 from znoded.recipes.attempt import Attempt, Wanted
-from znoded.recipes.clock import Clock, SystemClock
+from znoded.recipes.clock import SYSTEM_CLOCK, Clock
 from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
@@ -59,30 +59,30 @@ class FencedLock:
             self._is_shared,
             grace_s,
             on_standing,
-            clock or SystemClock(),
+            clock or SYSTEM_CLOCK,
             curator_read_write,
             handover_s,
         )
+        # No mutex guards these, since a fork could copy it locked. Each operation on them is atomic.
         self._attempts: set[Attempt] = set()
-        self._guard = threading.Lock()
         self._is_closed = False
-        self._in_blocks: list[Lease] = []
+        self._in_blocks: dict[Lease, Origin] = {}
 
     def __enter__(self) -> Lease:
         lease = self.acquire()
-        with self._guard:
-            self._in_blocks.append(lease)
+        self._in_blocks[lease] = Origin()
         _entered.set((*_entered.get(), lease))
         return lease
 
     def __exit__(self, *_: object) -> None:
         entered = _entered.get()
-        with self._guard:
-            # Some frameworks end a block in another thread than the one that began it.
-            lease = next((each for each in reversed(entered) if each in self._in_blocks), self._in_blocks[0])
-            self._in_blocks.remove(lease)
-        _entered.set(tuple(each for each in entered if each is not lease))
-        lease.release()
+        # Some frameworks end a block in another thread than the one that began it.
+        others = [lease for lease, origin in self._in_blocks.copy().items() if not origin.is_inherited]
+        for lease in (*reversed(entered), *others):
+            if self._in_blocks.pop(lease, None):
+                _entered.set(tuple(each for each in entered if each is not lease))
+                lease.release()
+                return
 
     def acquire(self, timeout_s: float | None = None) -> Lease:
         """Wait for the lock: its lease, which has the token and is to be released.
@@ -90,7 +90,7 @@ class FencedLock:
         Raises AcquireTimeout after `timeout_s`, AcquireCancelled after `cancel`, SessionTimeoutUnknown if the server
         does not tell its limits, and KazooException if the client is closed or its rights do not suffice; in each case
         nothing stays in the queue. Lost connections and sessions are waited out. With "HOST:PORT", it raises
-        ConnectionError if there is no first connection within 15 s.
+        ConnectionError if there is no first connection within 15 s. A client from before a fork raises ForkError.
         """
         lease = self._run(timeout_s, waits=True)
         assert lease is not None, "an attempt that waits has the lock or raises"
@@ -105,15 +105,12 @@ class FencedLock:
 
     def cancel(self) -> None:
         """End every `acquire` that waits, with AcquireCancelled; one that has yet to begin is not among them."""
-        with self._guard:
-            going_on = list(self._attempts)
-        for attempt in going_on:
+        for attempt in self._attempts.copy():
             attempt.cancel()
 
     def close(self) -> None:
         """Have every `acquire`, whether it waits or is yet to come, raise AcquireCancelled. Leases stay."""
-        with self._guard:
-            self._is_closed = True
+        self._is_closed = True
         self.cancel()
 
     def contenders(self) -> list[str]:
@@ -127,19 +124,19 @@ class FencedLock:
         return [identifier for identifier in found if identifier is not None]
 
     def _run(self, timeout_s: float | None, waits: bool) -> Lease | None:
-        with self._guard:
-            if self._is_closed:
-                raise AcquireCancelled(f"waiting for {self.path} was cancelled")
-            connection = Connection(self._client)
-            attempt = Attempt(connection, self._wanted, timeout_s, waits)
-            self._attempts.add(attempt)
+        if self._is_closed:
+            raise AcquireCancelled(f"waiting for {self.path} was cancelled")
+        connection = Connection(self._client)
+        attempt = Attempt(connection, self._wanted, timeout_s, waits)
+        self._attempts.add(attempt)
         lease = None
         try:
+            if self._is_closed:  # meanwhile
+                attempt.cancel()
             lease = attempt.run()
             return lease
         finally:
-            with self._guard:
-                self._attempts.discard(attempt)
+            self._attempts.discard(attempt)
             if lease is None:
                 connection.close()
 

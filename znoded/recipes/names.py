@@ -16,6 +16,7 @@ Curator's InterProcessReadWriteLock needs a third one, which is made on request 
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -72,22 +73,33 @@ def holder(children: Iterable[str]) -> Contender | None:
 
 def own(children: Iterable[str], own_id: str) -> list[Contender]:
     """The znodes of the contender with this id, in order; none if it is not in the queue."""
-    return _in_order(found for found in map(parse, children) if found and own_id in found.name)
+    return _in_order(filter(None, (parse(name) for name in children if own_id in name)))
 
 
-def predecessor(children: Iterable[str], own_id: str, mine: Contender) -> str | None:
-    """The name of the last znode before `mine` that has to be gone first; None if `mine` has the lock.
+class Queue:
+    """The children of a lock, sorted once for all who look for their predecessor among them."""
 
-    One that is exclusive waits for everybody, whatever recipe made them, one that is shared for those that are not.
-    """
-    nearest: tuple[int, str] | None = None
-    for other in map(parse, children):
-        if other is None or own_id in other.name or (mine.is_shared and other.is_shared):
-            continue
-        distance = ahead_by(other.sequence, mine.sequence)
-        if distance and (nearest is None or distance < nearest[0]):
-            nearest = distance, other.name
-    return nearest[1] if nearest else None
+    def __init__(self, children: Iterable[str]) -> None:
+        self.names = frozenset(children)
+        self._all = sorted(filter(None, map(parse, self.names)), key=lambda each: (_position(each), each.name))
+        self._exclusive = [each for each in self._all if not each.is_shared]
+
+    def predecessor(self, own_id: str, mine: Contender) -> str | None:
+        """The name of the last znode before `mine` that has to be gone first; None if `mine` has the lock.
+
+        One that is exclusive waits for everybody, whatever recipe made them, one that is shared for those that are not.
+        """
+        others = self._exclusive if mine.is_shared else self._all
+        start = bisect_left(others, _position(mine), key=_position)
+        for back in range(1, len(others) + 1):
+            other = others[start - back]  # before the first comes the last, as the numbers wrap around
+            if own_id not in other.name:
+                return other.name if ahead_by(other.sequence, mine.sequence) else None
+        return None
+
+
+def _position(contender: Contender) -> int:
+    return contender.sequence % _SEQUENCES
 
 
 def ahead_by(sequence: int, mine: int) -> int:

@@ -3,83 +3,75 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
-from kazoo.exceptions import ConnectionLoss, KazooException, NoNodeError
+from kazoo.exceptions import NoNodeError
 
 from znoded.recipes.clock import Event
+from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send
 from znoded.recipes.guarded import HELD_VERSION
-from znoded.recipes.names import own
-from znoded.recipes.session import ENDED, UNANSWERED, session_id
-
-_RECONNECT_POLL_S = 0.1
+from znoded.recipes.names import KEPT, own
+from znoded.recipes.per_client import per_client
+from znoded.recipes.session import ENDED, UNANSWERED
 
 log = logging.getLogger("znoded.recipes")
+#: Yields requests, and gets their replies.
+Steps = Generator[Send, Reply, None]
 
 
-def remove_in_background(client: Any, path: str, own_id: str, nodes: Sequence[str] = (), pending: Any = None) -> Event:
+def remove_in_background(client: Any, path: str, own_id: str, nodes: Sequence[str] = ()) -> Event:
     """Begin to take the contender with this id out of the queue at `path`; the event is set once it is gone.
 
     That goes on for as long as it takes, across lost connections; with the session, the contender is gone as well.
-    `nodes` are its znodes if they are known. `pending` is the answer to the request that made it.
+    `nodes` are its znodes if they are known. The request that made them must have been sent.
     """
+    dispatcher = per_client(client, Dispatcher)
     is_gone: Event = client.handler.event_object()
+    steps = _delete(client, nodes) if nodes else _find_and_delete(client, path, own_id)
 
-    def work() -> None:
+    def submit(send: Send) -> None:
+        dispatcher.submit(send, Priority.UPKEEP).then(partial(answered, send))
+
+    def answered(send: Send, reply: Reply) -> None:
         try:
-            if pending is not None:
-                pending.wait()  # what is still to be made would not be found
-            if not (nodes and _delete_together(client, nodes)):
-                _delete_all_of(client, path, own_id)
-        except KazooException:
+            submit(send if isinstance(reply.error, UNANSWERED) else steps.send(reply))
+            return
+        except (StopIteration, *ENDED):
+            pass
+        except Exception:
             log.exception("could not delete a contender for %s; it stays until its session ends", path)
-        finally:
-            is_gone.set()
+        is_gone.set()
 
-    client.handler.spawn(work)
+    submit(next(steps))
     return is_gone
 
 
-def _delete_together(client: Any, nodes: Sequence[str]) -> bool:
-    """Delete znodes in one round trip, if nobody has set their data; whether that was done."""
-    transaction = client.transaction()
-    for node in nodes:
-        transaction.delete(node, HELD_VERSION)
-    try:
-        return all(result is True for result in transaction.commit())
-    except UNANSWERED:
-        return False
-    except ENDED:
-        return True
+def _find_and_delete(client: Any, path: str, own_id: str) -> Steps:
+    listed = yield lambda: [client.sync_async(path), client.get_children_async(path)]
+    with suppress(NoNodeError):
+        # What a lock-delay keeps of an earlier session has to stay.
+        names = [each.name for each in own(listed.result(), own_id) if not each.name.startswith(KEPT)]
+        if names:
+            yield from _delete(client, [f"{path}/{name}" for name in names])
 
 
-def _delete_all_of(client: Any, path: str, own_id: str) -> None:
-    while True:
-        try:
-            _delete_seen(client, path, own_id)
-            return
-        except UNANSWERED:
-            client.handler.sleep_func(_RECONNECT_POLL_S)
-        except ENDED:
-            return
+def _delete(client: Any, nodes: Sequence[str]) -> Steps:
+    """In one transaction, unless one of them is gone or somebody has set its data."""
 
+    def together() -> list[Any]:
+        transaction = client.transaction()
+        for node in nodes:
+            transaction.delete(node, HELD_VERSION)
+        return [transaction.commit_async()]
 
-def _delete_seen(client: Any, path: str, own_id: str) -> None:
-    """Delete the contender's znodes of the client's present session."""
-    try:
-        client.sync(path)
-        nodes = [f"{path}/{each.name}" for each in own(client.get_children(path), own_id)]
-    except NoNodeError:
+    def alone(node: str) -> list[Any]:
+        return [client.delete_async(node)]
+
+    if all(result is True for result in (yield together).result()):
         return
     for node in nodes:
-        stat = client.exists(node)
-        session = session_id(client)
-        if session is None:  # the connection broke behind the answer
-            raise ConnectionLoss
-        # One of an earlier session is kept for a while by a lock-delay.
-        if stat is not None and stat.ephemeralOwner == session:
-            try:
-                client.delete(node)
-            except NoNodeError:
-                pass
+        with suppress(NoNodeError):
+            (yield partial(alone, node)).result()

@@ -1,11 +1,10 @@
-"""A Kazoo client's session: which one it is, how long it lasts, and when a request has to be asked again."""
+"""A Kazoo client's session: how long it lasts, and when a request has to be repeated."""
 
 from __future__ import annotations
 
-import weakref
+import threading
 from typing import Any, Final
 
-from kazoo.client import KazooState
 from kazoo.exceptions import (
     AuthFailedError,
     ConnectionClosedError,
@@ -15,10 +14,11 @@ from kazoo.exceptions import (
     SessionMovedError,
 )
 
+from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.errors import SessionTimeoutUnknown
 from znoded.recipes.granted_timeout import granted_timeout_ms
+from znoded.recipes.per_client import per_client
 
-SUSPENDED, LOST = KazooState.SUSPENDED, KazooState.LOST
 #: Nobody knows whether the request was carried out; the session goes on.
 UNANSWERED: Final = (ConnectionLoss, OperationTimeoutError, SessionMovedError)
 #: The session is over, and its ephemeral znodes with it.
@@ -27,56 +27,47 @@ ENDED: Final = (SessionExpiredError, ConnectionClosedError, AuthFailedError)
 #: A server that does not tell its limits is asked again so often, after pauses.
 TRIES, PAUSE_S = 3, 0.5
 
-#: Client -> its session's id, and the timeout that its connection was granted.
-_KNOWN: weakref.WeakKeyDictionary[Any, tuple[int, float]] = weakref.WeakKeyDictionary()
 
+class SessionTimeout:
+    """Kazoo keeps the timeout that it asked for, not the one it was granted. So the server is asked, once for all."""
 
-def session_id(client: Any) -> int | None:
-    """The id of the session that the client has; None while it is not connected."""
-    identity = client.client_id
-    return identity[0] if identity else None
+    def __init__(self, client: Any) -> None:
+        self._client = client
+        self._dispatcher = per_client(client, Dispatcher)
+        self._guard = threading.Lock()
+        self._latest = Reply()
 
+    def ask(self) -> Reply:
+        """The timeout of the present connection in seconds. Each connection has its own.
 
-def session_timeout_async(client: Any, session: int) -> Any:
-    """The answer, as Kazoo's: the timeout in seconds that the client's connection was granted for its `session`.
+        The errors are SessionTimeoutUnknown, and ConnectionLoss if there is no connection or it has changed.
+        """
+        with self._guard:
+            if self._latest.epoch == self._dispatcher.epoch and self._latest.error is None:
+                return self._latest
+            reply = self._latest = Reply()
+            reply.epoch = self._dispatcher.epoch
+        try:
+            self._client.handler.spawn(self._learn, reply)
+        except RuntimeError as error:
+            reply.finish([], SessionTimeoutUnknown(f"cannot ask for the session timeout: {error}"))
+        return reply
 
-    Kazoo keeps what it asked for and does not tell what it was granted, so the server is asked (`granted_timeout`).
+    def _learn(self, reply: Reply) -> None:
+        """This may take as long as a session: the server is asked on a connection of its own."""
 
-    Its exceptions are SessionTimeoutUnknown, and ConnectionLoss if the connection changed meanwhile: each one has a
-    timeout of its own.
-    """
-    answer = client.handler.async_result()
-    known_session, known_s = _KNOWN.get(client, (0, 0.0))
-    if known_session == session:
-        answer.set(known_s)
-    else:
-        client.handler.spawn(_learn_timeout, client, session, answer)
-    return answer
+        def is_outdated() -> bool:
+            if reply.epoch != self._dispatcher.epoch or not self._client.connected:
+                reply.finish([], ConnectionLoss())
+            return reply.is_done
 
-
-def _learn_timeout(client: Any, session: int, answer: Any) -> None:
-    """This may take as long as a session: the server is asked on a connection of its own."""
-    has_changed = client.handler.event_object()
-
-    def forget(_state: Any) -> bool:
-        has_changed.set()
-        _KNOWN.pop(client, None)
-        return True  # Kazoo calls it no more
-
-    client.add_listener(forget)
-    timeout_ms = None
-    for _ in range(TRIES):
-        timeout_ms = granted_timeout_ms(client)
-        if timeout_ms or has_changed.is_set():
-            break
-        client.handler.sleep_func(PAUSE_S)
-    if has_changed.is_set() or session_id(client) != session:
-        answer.set_exception(ConnectionLoss())
-    elif not timeout_ms:
-        client.remove_listener(forget)
-        answer.set_exception(SessionTimeoutUnknown("the server does not tell which session timeout it grants"))
-    else:
-        _KNOWN[client] = session, timeout_ms / 1000
-        if has_changed.is_set():
-            _KNOWN.pop(client, None)
-        answer.set(timeout_ms / 1000)
+        with self._dispatcher.after_each_loss(is_outdated):
+            for _ in range(TRIES):
+                timeout_ms = None if is_outdated() else granted_timeout_ms(self._client)
+                if is_outdated():
+                    return
+                if timeout_ms:
+                    reply.finish([timeout_ms / 1000])
+                    return
+                self._client.handler.sleep_func(PAUSE_S)
+        reply.finish([], SessionTimeoutUnknown("the server does not tell which session timeout it grants"))

@@ -45,8 +45,7 @@ class Tenure:
     @property
     def ends_s(self) -> float:
         """When it is lost unless contact is made before."""
-        jeopardy_s = self._silent_s if self._contact_lost_s is None else min(self._silent_s, self._contact_lost_s)
-        return min(self._heard_s + self._session_timeout_s, jeopardy_s + self._grace_s)
+        return min(self._heard_s + self._session_timeout_s, max(self._jeopardy_s, self._heard_s) + self._grace_s)
 
     def standing(self, now_s: float) -> Standing:
         """What holds now. Once this was LOST it stays so."""
@@ -75,6 +74,13 @@ class Tenure:
         if self._contact_lost_s is not None and sent_s >= self._contact_lost_s:
             self._contact_lost_s = None
 
+    def session_heard(self, sent_s: float, now_s: float) -> None:
+        """As `heard`, but only of the session, not of the lock's znodes. A jeopardy goes on, with a new grace."""
+        if self.standing(now_s) is Standing.JEOPARDY:
+            self._contact_lost_s = self._jeopardy_s
+            self._heard_s = max(self._heard_s, sent_s)
+            self._session_timeout_s = self._granted_s
+
     def granted(self, session_timeout_s: float) -> None:
         """The connection was granted another timeout, which counts from what is answered there on."""
         self._granted_s = session_timeout_s
@@ -82,6 +88,10 @@ class Tenure:
     def end(self) -> None:
         """The lock was released, or is known to be gone."""
         self._has_ended = True
+
+    @property
+    def _jeopardy_s(self) -> float:
+        return self._silent_s if self._contact_lost_s is None else min(self._silent_s, self._contact_lost_s)
 
     @property
     def _silent_s(self) -> float:

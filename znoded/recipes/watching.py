@@ -1,4 +1,4 @@
-"""One watch for all attempts of a client.
+"""One watch for all recipes of a client.
 
 Kazoo keeps what watches a znode until that changes, and the same one only once: those that gave up must not leave one
 each behind, however many there were.
@@ -10,40 +10,39 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
-from weakref import WeakKeyDictionary
+
+from znoded.recipes.per_client import per_client
 
 
 class Watching:
     """Gives events to whoever listens when they come; `happened` is what Kazoo is given as the watch."""
 
-    def __init__(self) -> None:
-        self._listeners: set[Callable[[Any], None]] = set()
+    def __init__(self, _client: Any) -> None:
+        self._listeners: dict[str | None, set[Callable[[Any], None]]] = {}
         self._guard = threading.Lock()
 
     @contextmanager
-    def listening(self, listener: Callable[[Any], None]) -> Iterator[None]:
-        """Have `listener` called with every event, on one of Kazoo's threads."""
+    def listening(self, listener: Callable[[Any], None], name: str | None = None) -> Iterator[None]:
+        """Have `listener` called on one of Kazoo's threads: with every event, or those of znodes with this name."""
         with self._guard:
-            self._listeners.add(listener)
+            self._listeners.setdefault(name, set()).add(listener)
         try:
             yield
         finally:
             with self._guard:
-                self._listeners.discard(listener)
+                self._listeners[name].discard(listener)
+                if not self._listeners[name]:
+                    del self._listeners[name]
 
     def happened(self, event: Any) -> None:
         """A znode that somebody watches has changed, or the connection."""
+        names = {None, event.path and event.path.rpartition("/")[2]}
         with self._guard:
-            listeners = list(self._listeners)
+            listeners = [listener for name in names for listener in self._listeners.get(name, ())]
         for listener in listeners:
             listener(event)
 
 
-_by_client: WeakKeyDictionary[Any, Watching] = WeakKeyDictionary()
-_guard = threading.Lock()
-
-
 def watching(client: Any) -> Watching:
     """The one of this KazooClient."""
-    with _guard:
-        return _by_client.setdefault(client, Watching())
+    return per_client(client, Watching)

@@ -1,0 +1,19 @@
+"""On each system, the clock is the one that goes on while the machine sleeps."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from znoded.recipes import clock
+
+SYSTEMS = {
+    "linux": {"CLOCK_BOOTTIME": 1.0, "CLOCK_MONOTONIC": 0.0, "clock_gettime": float, "monotonic": lambda: 0.0},
+    "darwin": {"CLOCK_MONOTONIC": 1.0, "CLOCK_UPTIME_RAW": 0.0, "clock_gettime": float, "monotonic": lambda: 0.0},
+    "win32": {"monotonic": lambda: 1.0},
+}
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_sleep_counts(monkeypatch, system):
+    monkeypatch.setattr(clock, "time", SimpleNamespace(**SYSTEMS[system]))
+    assert clock.SystemClock().now_s() == 1.0

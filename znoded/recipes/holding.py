@@ -1,0 +1,138 @@
+"""What is known of one held lock: its tenure, and whether its znodes are still there.
+
+A confirmation proves that the session was alive. That the znodes were not deleted is proved by watches that have not
+fired before its reply, or else by reading them after it.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from kazoo.exceptions import NoNodeError
+from kazoo.protocol.paths import _prefix_root
+from kazoo.protocol.states import EventType, KazooState
+
+from znoded.recipes.clock import Clock
+from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id
+from znoded.recipes.per_client import per_client
+from znoded.recipes.session import ENDED, UNANSWERED
+from znoded.recipes.tenure import Standing, Tenure
+
+
+class Confirmation(NamedTuple):
+    """A `sync` that was answered: when and in which epoch it was sent, and that connection's session timeout."""
+
+    sent_s: float
+    epoch: int
+    timeout_s: float
+
+
+class Holding:
+    """Any thread may call it. `on_change` is called when the standing may have changed other than by time."""
+
+    def __init__(
+        self,
+        client: Any,
+        nodes: list[str],
+        session: int,
+        tenure: Tenure,
+        clock: Clock,
+        on_change: Callable[[Holding], object],
+    ) -> None:
+        self.nodes = nodes
+        self.session = session
+        self._client = client
+        self._dispatcher = per_client(client, Dispatcher)
+        self._watched_paths = [_prefix_root(client.chroot, node) for node in nodes]
+        self._tenure = tenure
+        self._clock = clock
+        self._on_change = on_change
+        self._guard = threading.Lock()
+        self._epoch = self._dispatcher.epoch
+        self._confirmation: Confirmation | None = None
+        self._is_reading = False
+        self._may_watch = True
+
+    @property
+    def timeout_s(self) -> float:
+        """The session timeout under which it was last confirmed."""
+        return self._tenure.session_timeout_s
+
+    def look(self) -> tuple[Standing, float, float]:
+        """The standing, for how long it stays if nothing happens, and for how long the lock is certain."""
+        with self._guard:
+            now_s = self._clock.now_s()
+            standing = self._standing(now_s)
+            remaining_s = self._tenure.ends_s - now_s if standing is Standing.SAFE else 0.0
+            return standing, self._tenure.changes_in_s(now_s), remaining_s
+
+    def end(self) -> None:
+        """The lock is released, or known to be gone."""
+        with self._guard:
+            self._tenure.end()
+        self._on_change(self)
+
+    def confirm(self, confirmation: Confirmation) -> None:
+        """The session was alive."""
+        self._confirmation = confirmation
+        # Kazoo's table is exact. The watch's own callback may wait behind a slow one of the application.
+        watchers = self._client._data_watchers
+        is_watched = all(self._node_changed in watchers.get(path, ()) for path in self._watched_paths)
+        self._heard(confirmation, has_nodes=is_watched)
+        if not is_watched:
+            self.read()
+
+    def read(self) -> None:
+        """Read and watch the znodes. Each keeps out another kind of contender, so all of them must be there."""
+        with self._guard:
+            if self._is_reading or self._standing(self._clock.now_s()) is Standing.LOST:
+                return
+            self._is_reading = True
+        after: list[Confirmation | None] = []
+
+        def send() -> list[Any]:
+            after.append(self._confirmation)
+            if self._may_watch:
+                return [self._client.get_async(node, watch=self._node_changed) for node in self.nodes]
+            return [self._client.exists_async(node) for node in self.nodes]
+
+        self._dispatcher.submit(send, Priority.UPKEEP).then(partial(self._was_read, after))
+
+    def _was_read(self, after: list[Confirmation | None], reply: Reply) -> None:
+        self._is_reading = False
+        if isinstance(reply.error, NoNodeError) or (reply.error is None and None in reply.values):
+            self.end()
+        elif reply.error is None:
+            if confirmation := after[0]:
+                self._heard(confirmation, has_nodes=True)
+                self._on_change(self)
+        elif self._may_watch and not isinstance(reply.error, UNANSWERED + ENDED):  # as at a limit on watches
+            self._may_watch = False
+            self.read()
+
+    def _node_changed(self, event: Any) -> None:
+        if event.type == EventType.DELETED:
+            self.end()
+        elif event.type == EventType.CHANGED:
+            self.read()
+
+    def _heard(self, confirmation: Confirmation, has_nodes: bool) -> None:
+        with self._guard:
+            now_s = self._clock.now_s()
+            self._standing(now_s)
+            if confirmation.epoch == self._epoch:
+                self._tenure.granted(confirmation.timeout_s)
+                (self._tenure.heard if has_nodes else self._tenure.session_heard)(confirmation.sent_s, now_s)
+
+    def _standing(self, now_s: float) -> Standing:
+        """It asks the client, so that it depends on no other thread."""
+        epoch, session = self._dispatcher.epoch, session_id(self._client)
+        if session not in (self.session, None) or self._client.state == KazooState.LOST:
+            self._tenure.end()
+        elif session is None or epoch != self._epoch:
+            self._tenure.contact_lost(now_s)
+            self._epoch, self._may_watch = epoch, True
+        return self._tenure.standing(now_s)

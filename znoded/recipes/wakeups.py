@@ -1,0 +1,60 @@
+"""Wakes the waiters of one client a few at a time.
+
+Thousands of threads that wake at once all poll for the GIL, and Kazoo's connection thread would hardly get it.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from znoded.recipes.clock import Event
+
+AT_A_TIME = 4
+
+
+class Wakeups:
+    """Each waiter that has woken lets the next one wake."""
+
+    def __init__(self, _client: Any) -> None:
+        self._guard = threading.Lock()
+        self._present: set[Event] = set()
+        self._waking: set[Event] = set()
+        self._due: OrderedDict[Event, None] = OrderedDict()
+
+    @contextmanager
+    def taking_part(self, event: Event) -> Iterator[None]:
+        """In the block, the waiter calls `woke` after each wait for the event, and before it looks for news."""
+        self._present.add(event)
+        try:
+            yield
+        finally:
+            with self._guard:
+                self._present.remove(event)
+            self.woke(event)
+
+    def wake(self, event: Event) -> None:
+        """Set the event, now or when it is its turn."""
+        with self._guard:
+            if event in self._present and event not in self._waking:
+                self._due[event] = None
+        self._pass_on()
+
+    def woke(self, event: Event) -> None:
+        """Clear the event."""
+        event.clear()
+        with self._guard:
+            self._waking.discard(event)
+            self._due.pop(event, None)
+        self._pass_on()
+
+    def _pass_on(self) -> None:
+        with self._guard:
+            if not self._due or len(self._waking) >= AT_A_TIME:
+                return
+            event, _ = self._due.popitem(last=False)
+            self._waking.add(event)
+        event.set()
