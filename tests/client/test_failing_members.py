@@ -98,6 +98,16 @@ def test_a_session_is_kept_alive_by_the_last_member_that_can(timeout_ms: int, pa
     assert len(cell.members[-1].asked_for("session/keepalive")) > 1
 
 
+def test_a_slow_keep_alive_does_not_delay_the_next() -> None:
+    cell = FakeCell(3)
+    session_of(cell, cell.client())
+    for silent in cell.members[:2]:
+        del silent.answers["session/keepalive"]
+    cell.let_pass(8)
+    slow, following = cell.members[2].asked_for("session/keepalive")
+    assert following.at_s == pytest.approx(slow.at_s, abs=0.1)
+
+
 def test_a_session_that_no_member_keeps_alive_is_lost_in_time(caplog: pytest.LogCaptureFixture) -> None:
     cell = FakeCell(2)
     session = session_of(cell, cell.client())

@@ -87,8 +87,10 @@ class Session:
     async def _until_lost(self) -> None:
         interval_s = self.timeout_ms / 1000 / KEEP_ALIVES
         io = self._client.io
+        asked_s = self.lost_at_s - self.timeout_ms / 1000
         while not self.is_lost:
-            await io.sleep(min(interval_s, max(self.lost_at_s - io.now_s(), 0)))
+            # From the last request, not from its answer: one that was slow has left less time for the next.
+            await io.sleep(max(min(asked_s + interval_s, self.lost_at_s) - io.now_s(), 0))
             if self.origin.is_inherited:
                 break
             asked_s = io.now_s()

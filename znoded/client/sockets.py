@@ -36,7 +36,7 @@ class Descriptor:
 
     def is_readable(self) -> bool:
         """Whether bytes or the end are there to be read. The event loop may not have looked yet."""
-        if sys.platform == "win32":
+        if sys.platform == "win32" or not hasattr(select, "poll"):  # nor have all builds for macOS
             return bool(select.select([self.fileno()], [], [], 0)[0])
         poll = select.poll()
         poll.register(self.fileno(), select.POLLIN)
