@@ -26,8 +26,7 @@ def started(name, hosts, timeout_s=60):
 
 
 def child_and_parent(name, hosts, root):
-    client, told, turns = started(name, hosts), [], []
-    unused = started(name, hosts) if name == "threading" else client
+    client, unused, told, turns = started(name, hosts), started(name, hosts), [], []
     handler = client.handler
     lock = FencedLock(client, f"{root}/a", on_standing=lambda _lease, standing: told.append(standing))
     by_hosts, free = FencedLock(hosts, f"{root}/b"), FencedLock(hosts, f"{root}/c")

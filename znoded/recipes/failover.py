@@ -128,7 +128,7 @@ class Failover:
             return None
 
     def _drop(self, stream: Any, address: Address, is_connected: bool) -> None:
-        log.warning("%s:%d does not answer; changing to another server", *address)
+        log.info("%s:%d does not answer; changing to another server", *address)
         self._drops[is_connected] += 1
         self._position, self._longest_silence_s = None, 0.0
         self._dialer.skip(address, len(self._client.hosts))

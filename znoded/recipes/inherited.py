@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
+import struct
 import threading
 from contextlib import suppress
 from typing import Any
@@ -38,8 +39,20 @@ def is_inherited(client: Any) -> bool:
     thread = client._connection._connection_routine
     if client in _inherited or (thread in _origins and _origins[thread].is_inherited):
         return True
-    has_vanished = isinstance(thread, threading.Thread) and not thread.is_alive()  # no recipe used it before the fork
-    return has_vanished and not client._connection.connection_stopped.is_set()
+    # No recipe used it before the fork. A thread has vanished since, but a greenlet runs on.
+    if thread is None or client._connection.connection_stopped.is_set():
+        return False
+    if isinstance(thread, threading.Thread):
+        return not thread.is_alive()
+    return _creator_of(client._connection._read_sock) not in (0, os.getpid())
+
+
+def _creator_of(pair_end: Any) -> int:
+    """The id of the process that made a socket pair; 0 where the system does not tell."""
+    if option := getattr(socket, "SO_PEERCRED", None):
+        with suppress(OSError, struct.error):
+            return int(struct.unpack_from("i", pair_end.getsockopt(socket.SOL_SOCKET, option, 12))[0])
+    return 0
 
 
 def _detach_all() -> None:
