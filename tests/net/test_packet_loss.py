@@ -62,3 +62,11 @@ def test_a_connection_retransmits_without_backoff_and_without_bbr(connection):
     retransmit_quickly(connection)
     assert connection.getsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS)
     assert not connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).startswith(b"bbr")
+
+
+def test_options_that_python_does_not_name_are_left_out(connection, monkeypatch):
+    monkeypatch.delattr(socket, "TCP_CONGESTION")
+    monkeypatch.delattr(socket, "TCP_INFO")
+    retransmit_quickly(connection)
+    assert connection.getsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS)
+    assert packet_loss._counts(SimpleNamespace(getHandle=lambda: connection)) == (0, 0)

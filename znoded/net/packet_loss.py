@@ -68,7 +68,7 @@ def _counts(transport: Any) -> tuple[int, int]:
     """Packets lost and sent. A retransmission that the other end reports as a duplicate was no loss."""
     connection = tcp_socket_of(transport)
     if connection is not None and sys.platform == "linux":
-        with suppress(OSError, error):
+        with suppress(AttributeError, OSError, error):
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _COUNTERS.size)
             retransmitted, sent, duplicates = _COUNTERS.unpack(info)
             return retransmitted - duplicates, sent

@@ -36,7 +36,7 @@ def retransmit_quickly(connection: socket.socket) -> None:
         with suppress(OSError):
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
     for algorithm in (b"cubic", b"reno"):
-        with suppress(OSError):
+        with suppress(AttributeError, OSError):
             if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).startswith(b"bbr"):
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, algorithm)
 
