@@ -41,6 +41,10 @@ QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/s
 	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
 AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/migrate/test_data_dir.py
+# The libraries and the client commands.
+ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
+	$(filter-out $(addprefix znoded/cli/,migrate_%.py recover.py restore.py),$(wildcard znoded/cli/*.py))
+
 # Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -73,6 +77,7 @@ lint: $(VENV)/installed-lint ## types and style
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy --strict
 	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin
+	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(ON_WINDOWS)
 
 laptop: $(VENV)/installed-test ## the fixtures, the libraries and `znoded serve`: what the workflow runs on macOS
 	$(PYTEST) tests/testing tests/platforms tests/client
