@@ -25,10 +25,11 @@ CLOSED = "it closes the connection"
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]
     """Kazoo's own spends the whole timeout on one dead host, and adds the system's CAs to the configured ones."""
 
-    def __init__(self, context: ssl.SSLContext | None, host_count: int) -> None:
+    def __init__(self, context: ssl.SSLContext | None, host_count: int, timeout_s: float) -> None:
         super().__init__()
         self._context = context
         self._host_count = host_count
+        self._share_s = timeout_s / host_count
         self._timeouts: Counter[tuple[str, int]] = Counter()
         self._silent_handshakes = 0
         self._in_handshake: WeakSet[socket.socket] = WeakSet()
@@ -40,7 +41,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
 
     def create_connection(self, address: tuple[str, int], hostname: str, timeout: float, **_: object) -> socket.socket:
         self.dialled = hostname, address[1]
-        share_s = timeout / self._host_count
+        share_s = min(timeout, self._share_s)
         try:
             stream = socket.create_connection(address, _doubled(self._timeouts[address], share_s))
         except TimeoutError:

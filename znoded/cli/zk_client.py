@@ -234,7 +234,7 @@ class Connection:
         is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
         if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
             raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
-        handler = Handler(self.tls_context, len(addresses))
+        handler = Handler(self.tls_context, len(addresses), self.timeout_s)
         problems = Problems(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
