@@ -127,6 +127,21 @@ class TestInACluster(LockFixtures):
         assert finish(start("true", "--wait=1"))[0] == 75
         assert finish(holder) == (3, "", "")
 
+    def test_a_command_outlives_a_frozen_follower(self, znoded_cluster, start):
+        """The command runs for longer than a lease lasts without a confirmation."""
+        frozen, other = znoded_cluster.followers()
+        with Proxy(other.port) as proxy:
+            proxy.cut()  # so that the holder connects to the first
+            holder = start("echo; read go; sleep 8; exit 3", hosts=f"{frozen.hosts},{proxy.address}", timeout_s=12)
+            holder.stdout.readline()
+            proxy.mend()
+            frozen.pause()
+            try:
+                holder.stdin.write("\n")
+                assert finish(holder) == (3, "", "")
+            finally:
+                frozen.resume()
+
     def test_a_command_runs_for_longer_than_its_session_timeout(self, start):
         wait_until(lambda: finish(start("sleep 5", timeout_s=4))[0] == 0)
 
