@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from znoded.cli import holder_process, watchdog
 from znoded.recipes import Lease
-from znoded.recipes.lease import CONFIRMATIONS
+from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
 
