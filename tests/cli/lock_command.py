@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 import pytest
 
@@ -33,6 +34,10 @@ def finish(process):
     """The exit status, the rest of the output, and the errors. The pipes close only when every process is gone."""
     out, err = process.communicate(timeout=WAIT_TIMEOUT_S)
     return process.returncode, out, err
+
+
+def parent_of(pid):
+    return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
 class LockFixtures:
@@ -88,7 +93,7 @@ class LockCommand(LockFixtures):
                 holder, token, watchdog = start_holder(start, here + STUBBORN, f"{proxy.address}/{name}")
                 successor = start(here + SUCCESSOR, hosts=f"{hosts}/{name}")
                 wait_until(lambda: len(client.get_children(f"/{name}{path}")) == 6 or successor.poll() is not None)
-                with suppress(ProcessLookupError):  # on a machine so slow that the lease has lapsed already
+                with suppress(ProcessLookupError, FileNotFoundError):  # on a slow machine, the lease has lapsed already
                     FAULTS[name](proxy, holder.pid, watchdog)
                 status, out, _ = finish(successor)
                 assert status == 0, f"{name}: the commands overlapped"
@@ -149,7 +154,7 @@ FAULTS = {
     "cut": lambda proxy, _holder, _watchdog: proxy.cut(),
     "silent": lambda proxy, _holder, _watchdog: proxy.stall(),
     "killed": lambda _proxy, holder, _watchdog: os.killpg(holder, signal.SIGKILL),
-    "stopped": lambda _proxy, holder, _watchdog: os.killpg(holder, signal.SIGSTOP),
+    "stopped": lambda _proxy, _holder, watchdog: os.kill(parent_of(watchdog), signal.SIGSTOP),
     "watchdog-killed": lambda _proxy, _holder, watchdog: os.kill(watchdog, signal.SIGKILL),
     "watchdog-stopped": lambda proxy, _holder, watchdog: (proxy.cut(), os.kill(watchdog, signal.SIGSTOP)),
 }

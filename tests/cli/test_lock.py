@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -13,6 +12,7 @@ from tests.cli.lock_command import (
     LockCommand,
     LockFixtures,
     finish,
+    parent_of,
     start_holder,
 )
 from tests.cli.running import Znoded
@@ -59,7 +59,7 @@ class TestLock(LockCommand):
         with client.Lock(path):
             waiter = start("echo ran")
             wait_until(lambda: len(client.get_children(path)) == 4)
-            waiter.kill()
+            os.killpg(waiter.pid, signal.SIGKILL)
             assert finish(waiter) == (-signal.SIGKILL, "", "")
             assert len(client.get_children(path)) == 1
 
@@ -85,8 +85,7 @@ class TestLock(LockCommand):
         """When all are killed, only the kernel is left to kill the command's process group."""
         process = start("trap '' HUP; sleep 600 & echo $PPID; wait")
         watchdog = int(process.stdout.readline())
-        holder = int(Path(f"/proc/{watchdog}/stat").read_text().rpartition(")")[2].split()[1])
-        pids = {"caller": process.pid, "holder": holder, "watchdog": watchdog}
+        pids = {"caller": process.pid, "holder": parent_of(watchdog), "watchdog": watchdog}
         for name in victims:
             os.kill(pids[name], signal.SIGSTOP)
         for name in reversed(victims):

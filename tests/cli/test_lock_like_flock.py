@@ -41,6 +41,15 @@ def killed_by(name):
     return Case(script, "", -signal.Signals[f"SIG{name}"])
 
 
+def group_killed_by(name, is_in_background, keys=()):
+    """The lock must be free before its session of 40 s can expire. `cat` ends when the job has."""
+    job = '$LOCK sh -c "sleep 600 &"; echo; sleep 600' if is_in_background else '$LOCK sh -c "echo; exec sleep 600"'
+    start = f"exec 2>/dev/null; set -m; sh -c '{job}' >ready & set +m; exec <ready; read"
+    if keys:
+        start += f"; {ASK}; read </dev/tty"
+    return Case(f"{start}; kill -{name} -$!; cat; timeout 25 $LOCK echo free", "free\n", keys=keys)
+
+
 def interrupted(command, shell="bash"):
     script = f"for step in 1 2; do echo $step; $LOCK sh -c '{command}'; done"
     return Case(script, "1\n", -signal.SIGINT, shell=shell, keys=("\x03",))
@@ -100,6 +109,10 @@ CASES = {
     "short wait, held": Case("$LOCK sh -c '$TRY echo a; echo $?; $SOON echo b; echo $?' 2>/dev/null", "75\n75\n"),
     # Signals
     **{f"SIG{name}": killed_by(name) for name in ("HUP", "INT", "QUIT", "TERM", "USR1", "KILL")},
+    "group is killed": group_killed_by("KILL", False),
+    "group is killed, terminal": group_killed_by("KILL", False, keys=("\n",)),
+    "group is killed, background child": group_killed_by("KILL", True),
+    "group is terminated, background child": group_killed_by("TERM", True),
     # The command gets the signal too, and `znoded lock` waits for it. `flock` dies and leaves it running.
     "SIGTERM is handled": Case(
         "$LOCK sh -c 'trap \"exit 5\" TERM; echo >ready; until test -e end; do sleep 0.02 & wait; done' & "

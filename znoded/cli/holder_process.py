@@ -1,7 +1,8 @@
 """Splits `znoded lock` in two: the process that the caller waits for, and the holder, which has the session.
 
 As with `flock`, the first can be suspended, or exit before the command's background processes, while the lock is kept.
-It passes signals to the holder, and ends as the holder tells it to. Linux only.
+It passes signals to the holder, and ends as the holder tells it to. The holder leaves the caller's process group, so
+that it can release the lock when that group is killed. Linux only.
 """
 
 from __future__ import annotations
@@ -47,8 +48,11 @@ class Caller:
         #: The signals that the caller has blocked, and the descriptors that it passed on.
         self.blocked = blocked
         self.descriptors = watchdog.inherited_descriptors()
+        #: The process group for the command. 0, without a terminal, stands for one of its own.
+        self.group = os.getpgrp() if _has_terminal() else 0
         self._channel = channel
-        self._is_waiting = True
+        if not self.group:  # on a terminal, Ctrl-Z must suspend the wait for the lock
+            os.setpgid(0, 0)
 
     def listen(self, on_signal: OnSignal, on_killed: Callable[[], None]) -> None:
         """Both are called on a thread of their own."""
@@ -57,18 +61,14 @@ class Caller:
             with suppress(ConnectionError):
                 while sent := self._channel.recv(2, socket.MSG_WAITALL):
                     on_signal(sent[0], bool(sent[1]))
-            if self._is_waiting:
-                on_killed()
+            on_killed()
 
         threading.Thread(target=work, daemon=True).start()
 
     def step_aside(self) -> None:
         """Once the command has what it inherits: keep no pipe of the caller's open, and work on after Ctrl-Z."""
-        for number in (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU):
-            signal.signal(number, signal.SIG_IGN)
-        mode = os.fstat(_STDERR).st_mode
-        may_keep = {_STDERR} if stat.S_ISREG(mode) or stat.S_ISCHR(mode) else set()
-        watchdog.let_go_of({*self.descriptors} - may_keep)
+        os.setpgid(0, 0)
+        watchdog.let_go_of(self.descriptors)
 
     def detach(self, status: int) -> None:
         """Let `znoded lock` exit while the holder goes on."""
@@ -80,12 +80,8 @@ class Caller:
         os._exit(0)
 
     def _report(self, outcome: Outcome, is_detached: bool) -> None:
-        was_waiting, self._is_waiting = self._is_waiting, False
         with suppress(OSError):
-            if was_waiting:
-                self._channel.sendall(json.dumps([*outcome, is_detached]).encode() + b"\n")
-            elif outcome.message:
-                warn(outcome.message)
+            self._channel.sendall(json.dumps([*outcome, is_detached]).encode() + b"\n")
 
 
 def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
@@ -101,13 +97,22 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
 
     def pass_on(number: int, is_from_terminal: bool) -> None:
         if number == signal.SIGCONT:  # the holder may have been stopped with this process
-            os.kill(holder, number)
+            with suppress(ProcessLookupError):
+                os.kill(holder, number)
             return
         received.add((number, is_from_terminal))
         with suppress(OSError):
             ours.send(bytes((number, is_from_terminal)), socket.MSG_DONTWAIT)
 
-    with ours, ExitStack() as stack:
+    def await_report() -> tuple[int, str, bool] | None:
+        """None if the holder was killed."""
+        with _signals_to(pass_on, passed_on), suppress(ConnectionError):
+            if line := reports.readline():
+                status, message, is_detached = json.loads(line)
+                return status, message, is_detached
+        return None
+
+    with ours, ours.makefile("rb") as reports, ExitStack() as stack:
         for each in {signal.SIGCHLD} | ({signal.SIGINT} & passed_on):
             stack.callback(signal.signal, each, signal.signal(each, signal.SIG_DFL))
         signal.pthread_sigmask(signal.SIG_BLOCK, passed_on)
@@ -116,24 +121,52 @@ def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
         stack.callback(watchdog.adopt_orphans, False)
         with theirs:
             if not (holder := os.fork()):
+                reports.close()
                 ours.close()
                 _be_holder(hold, Caller(theirs, blocked))
-        report = b""
-        with _signals_to(pass_on, passed_on), suppress(ConnectionError), ours.makefile("rb") as reports:
-            report = reports.readline()
-        status, message, is_detached = json.loads(report) if report else (*if_killed, False)
-        if not is_detached:
+        report = await_report()
+        status, message, is_detached = report or (*if_killed, False)
+        if is_detached:
+            _go_on_in_background(lambda: (await_report() or if_killed)[1])
+        else:
             os.waitpid(holder, 0)
         if not report:
             watchdog.kill_descendants(spared)
-        if message:
-            with suppress(OSError):
-                warn(message)
+        _tell(message)
         for number, is_from_terminal in received:
             # A shell goes on with its script after Ctrl-C unless its child dies of SIGINT.
             if status == watchdog.SIGNALLED + number or (number == signal.SIGINT and is_from_terminal):
                 signal.raise_signal(number)  # delivered when the mask is restored
-    return int(status)
+    return status
+
+
+def _go_on_in_background(await_message: Callable[[], str]) -> None:
+    """A child takes this process's place, so that signals to the caller's process group still reach the job."""
+    if os.fork():
+        return
+    try:
+        mode = os.fstat(_STDERR).st_mode
+        may_keep = {_STDERR} if stat.S_ISREG(mode) or stat.S_ISCHR(mode) else set()
+        watchdog.let_go_of({*watchdog.inherited_descriptors()} - may_keep)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        _tell(await_message())
+    finally:
+        os._exit(0)
+
+
+def _tell(message: str) -> None:
+    if message:
+        with suppress(OSError):
+            warn(message)
+
+
+def _has_terminal() -> bool:
+    """There the command stays in the caller's job, so that input, Ctrl-C, Ctrl-Z and pipelines work as ever."""
+    try:
+        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
 
 
 def _be_holder(hold: Callable[[Caller], Outcome], caller: Caller) -> NoReturn:

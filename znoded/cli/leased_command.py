@@ -95,7 +95,7 @@ class LeasedCommand:
         (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
         os.set_blocking(orders, False)
         theirs = their_orders, their_reports
-        numbers = *theirs, _group(), sum(1 << each for each in self._caller.blocked)
+        numbers = *theirs, self._caller.group, sum(1 << each for each in self._caller.blocked)
         self._watchdog = subprocess.Popen(
             [sys.executable, "-I", "-S", watchdog.__file__, *map(str, numbers), *self._command],
             env={**os.environ, "ZNODED_TOKEN": str(token)},
@@ -136,12 +136,3 @@ class LeasedCommand:
         if self._orders is not None:
             with suppress(BlockingIOError, BrokenPipeError):
                 os.write(self._orders, watchdog.ORDER.pack(number, is_from_terminal, term_s, kill_s))
-
-
-def _group() -> int:
-    """On a terminal the command stays in the caller's job, so that input, Ctrl-C, Ctrl-Z and pipelines work as ever."""
-    try:
-        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
-    except OSError:
-        return 0
-    return os.getpgrp()

@@ -251,16 +251,19 @@ class _Watchdog:
         elif not self._pid:
             if number != signal.SIGWINCH:
                 self._status = SIGNALLED + number
-        elif self._status is not None or (is_from_terminal and self._group):
-            pass  # the command is gone, or got the signal as `znoded lock` did
+        elif is_from_terminal and self._group:
+            pass  # the command got the signal as `znoded lock` did
         elif number not in GROUP_SIGNALS:
-            _send(self._pid, number)
-        elif not self._group:
+            if self._status is None:
+                _send(self._pid, number)
+        elif self._status is None and not self._group:
             _send(-self._pid, number)
         else:
             for pid, process in descendants().items():
-                if pid == self._pid or process.group == self._group:
+                if pid == self._pid or process.group == (self._group or self._pid):
                     _send(pid, number)
+            if self._status == 0:  # its background processes may not have finished their work
+                self._status = SIGNALLED + number
 
     def _reap(self) -> bool:
         """Collect the children that have exited. Returns whether any is left."""
