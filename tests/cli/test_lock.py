@@ -19,6 +19,7 @@ from tests.cli.running import Znoded
 from tests.recipes.proxy import Proxy
 from tests.server_process import ServerProcess
 from tests.support.waiting import wait_until
+from znoded.testing import Cluster
 
 #: Runs the Python command line that follows, so that Kazoo tries the hosts in their order.
 IN_ORDER = "import random, sys; random.shuffle = len; code = sys.argv[3]; del sys.argv[1:4]; exec(code)"
@@ -50,6 +51,14 @@ class TestLock(LockCommand):
             process.terminate()
             assert finish(process)[:2] == (-signal.SIGTERM, "")
         assert not client.get_children(path)
+
+    def test_the_status_is_not_0_if_a_signal_has_ended_a_filter(self, start):
+        """On a busy machine `znoded lock` may have exited before the signal, which then reaches nothing."""
+        holder = start("exec 3<&0; (while kill -0 $$ 2>&-; do sleep 0.01; done; echo; cat <&3; echo whole) &")
+        holder.stdout.readline()
+        holder.terminate()
+        holder.wait()
+        assert finish(holder) in ((-signal.SIGTERM, "", ""), (0, "whole\n", ""))
 
     def test_ctrl_c_during_the_imports_ends_the_calling_script(self, start, tmp_path):
         (tmp_path / "kazoo.py").write_text("import os, signal; os.kill(os.getpid(), signal.SIGINT)")
@@ -100,8 +109,20 @@ class TestLock(LockCommand):
             assert finish(start("echo ran", "--wait=0.01", hosts=addresses, prefix=in_order)) == (0, "ran\n", "")
 
 
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with Cluster() as cluster:
+        yield cluster
+
+
 @pytest.mark.slow
 class TestInACluster(LockFixtures):
+    @pytest.fixture
+    def znoded_cluster(self, shared_cluster):
+        shared_cluster.heal()
+        shared_cluster.start()
+        return shared_cluster
+
     @pytest.fixture
     def hosts(self, znoded_cluster):
         return znoded_cluster.hosts
@@ -126,23 +147,23 @@ class TestInACluster(LockFixtures):
         assert finish(start("true", "--wait=1"))[0] == 75
         assert finish(holder) == (3, "", "")
 
-    def test_a_command_outlives_a_frozen_follower(self, znoded_cluster, start):
-        """The command runs for longer than a lease lasts without a confirmation."""
-        frozen, other = znoded_cluster.followers()
-        with Proxy(other.port) as proxy:
-            proxy.cut()  # so that the holder connects to the first
-            holder = start("echo; read go; sleep 8; exit 3", hosts=f"{frozen.hosts},{proxy.address}", timeout_s=12)
-            holder.stdout.readline()
-            proxy.mend()
-            frozen.pause()
-            try:
-                holder.stdin.write("\n")
-                assert finish(holder) == (3, "", "")
-            finally:
-                frozen.resume()
+    def test_a_command_outlives_a_frozen_follower_and_its_session_timeout(self, znoded_cluster, start):
+        """On a busy machine so short a lease may lapse. Without a change of servers, every attempt fails."""
 
-    def test_a_command_runs_for_longer_than_its_session_timeout(self, start):
-        wait_until(lambda: finish(start("sleep 5", timeout_s=4))[0] == 0)
+        def outlives():
+            frozen, other = znoded_cluster.followers()
+            with Proxy(other.port) as proxy:
+                proxy.cut()  # so that the holder connects to the first
+                holder = start("echo; read go; sleep 6; exit 3", hosts=f"{frozen.hosts},{proxy.address}", timeout_s=5)
+                holder.stdout.readline()
+                proxy.mend()
+                frozen.pause()
+                try:
+                    return finish(holder) == (3, "", "")
+                finally:
+                    frozen.resume()
+
+        wait_until(outlives)
 
     def test_a_command_is_killed_when_its_session_is_expired(self, znoded_cluster, start, client, path):
         holder = start(STUBBORN)

@@ -42,12 +42,12 @@ def killed_by(name):
 
 
 def group_killed_by(name, is_in_background, keys=()):
-    """The lock must be free before its session of 40 s can expire. `cat` ends when the job has."""
+    """The lock must be released, since its session outlasts the test. `cat` ends when the job has."""
     job = '$LOCK sh -c "sleep 600 &"; echo; sleep 600' if is_in_background else '$LOCK sh -c "echo; exec sleep 600"'
     start = f"exec 2>/dev/null; set -m; sh -c '{job}' >ready & set +m; exec <ready; read"
     if keys:
         start += f"; {ASK}; read </dev/tty"
-    return Case(f"{start}; kill -{name} -$!; cat; timeout 25 $LOCK echo free", "free\n", keys=keys)
+    return Case(f"{start}; kill -{name} -$!; cat; $LOCK echo free", "free\n", keys=keys)
 
 
 def interrupted(command, shell="bash"):
@@ -146,7 +146,7 @@ CASES = {
 
 @pytest.fixture(scope="module")
 def hosts(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("flock")) as server:
+    with ServerProcess(tmp_path_factory.mktemp("flock"), "[limits]\nsession_timeout_max_ms = 600000\n") as server:
         yield server.address
 
 
@@ -190,6 +190,6 @@ def test_a_script_does_what_it_does_under_flock(hosts, tmp_path, name):
     case = CASES[name]
     flock = {"LOCK": "flock lock", "TRY": "flock -E 75 -n lock", "SOON": "flock -E 75 -w 0.001 lock"}
     assert run(case, tmp_path / "flock", os.environ | flock) == (case.output, case.status)
-    lock = f"{sys.executable} -m znoded lock /{tmp_path.name} --timeout=40"
+    lock = f"{sys.executable} -m znoded lock /{tmp_path.name} --timeout=600"
     ours = {"LOCK": f"{lock} --", "TRY": f"{lock} --wait=0 --", "SOON": f"{lock} --wait=0.001 --"}
     assert run(case, tmp_path / "ours", environment(hosts) | ours) == (case.ours or case.output, case.status)
