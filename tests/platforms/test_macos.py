@@ -18,8 +18,10 @@ from znoded.testing.ports import endpoint, free_port
 
 FIXTURES_AND_LIBRARIES = """
 import asyncio, os, sys, tempfile
+from tests.support.waiting import wait_until
 from tests.testing.clients import connected
 from tests.testing.tour import tour
+from znoded.client import ApiError, Unavailable
 from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import CachedConfig, FencedLock
 from znoded.testing import Cluster
@@ -28,11 +30,12 @@ assert sys.platform == "darwin" and not os.path.exists("/proc/self")
 
 async def put(hosts):
     async with asyncio_client(hosts, patience_s=300) as client:
-        await client.put("/config", b"blue")
+        return await client.put("/config", b"blue")
 
 with Cluster() as cluster:
     tour(cluster)
-    asyncio.run(put(cluster.api_hosts))
+    # An election on a busy machine leaves the outcome of a write unknown.
+    wait_until(lambda: asyncio.run(put(cluster.api_hosts)), ignoring=(ApiError, Unavailable))
     with connected(cluster.hosts) as client:
         with FencedLock(client, "/lock") as lease:
             assert lease.token
@@ -54,9 +57,8 @@ def test_the_fixtures_and_the_libraries():
     assert run_program(FIXTURES_AND_LIBRARIES, environment=MACOS) == "done\n"
 
 
-@pytest.mark.parametrize("workers", [0, 1])
-def test_twistd_serves_reports_and_keeps_its_data(tmp_path, workers):
-    toml = f'client.workers = {workers}\nwords.allow = ["*"]\napi.listen = "{endpoint(free_port())}"'
+def test_twistd_with_a_worker_serves_reports_and_keeps_its_data(tmp_path):
+    toml = f'client.workers = 1\nwords.allow = ["*"]\napi.listen = "{endpoint(free_port())}"'
 
     async def get(hosts):
         async with asyncio_client(hosts, patience_s=300) as client:

@@ -1,35 +1,8 @@
 """The fixtures give the address of the HTTP API."""
 
-import asyncio
-
 import pytest
 
-from znoded.client.asyncio_io import asyncio_client
 from znoded.testing import Cluster, Server, ports
-
-
-def test_a_client_of_a_server_goes_on_after_a_kill(znoded_server):
-    async def use():
-        async with asyncio_client(znoded_server.api_hosts, patience_s=300) as client:
-            await client.put("/key", b"kept")
-            znoded_server.kill()
-            znoded_server.start()
-            return (await client.get("/key")).value
-
-    assert asyncio.run(use()) == b"kept"
-    assert znoded_server.api_url == f"http://127.0.0.1:{znoded_server.api_port}"
-    znoded_server.close()
-    assert znoded_server.api_port not in ports._reserved
-
-
-def test_a_client_of_a_cluster_goes_on_after_a_failover(znoded_cluster):
-    async def use():
-        async with asyncio_client(znoded_cluster.api_hosts, patience_s=300) as client:
-            await client.put("/key", b"kept")
-            znoded_cluster.kill_leader()
-            return (await client.get("/key")).value
-
-    assert asyncio.run(use()) == b"kept"
 
 
 @pytest.mark.parametrize(

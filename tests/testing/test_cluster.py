@@ -1,5 +1,6 @@
 """`znoded.testing.Cluster`, through its fixture."""
 
+import asyncio
 import struct
 
 import pytest
@@ -7,9 +8,18 @@ from kazoo.client import KazooState
 
 from tests.support.waiting import wait_until
 from tests.testing.clients import connected
+from znoded.client.asyncio_io import asyncio_client
 from znoded.testing.network import HELLO, MAGIC
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import Identity
+
+
+async def kill_the_leader_under_an_api_client(cluster):
+    async with asyncio_client(cluster.api_hosts, patience_s=300) as client:
+        assert (await client.get("/kept")).value == b"before the kill"
+        killed = cluster.kill_leader()
+        assert (await client.get("/kept")).value == b"before the kill"
+    return killed
 
 
 def test_a_client_goes_through_each_fault(znoded_cluster):
@@ -18,11 +28,12 @@ def test_a_client_goes_through_each_fault(znoded_cluster):
         states = []
         client.add_listener(states.append)
         client.retry(client.ensure_path, "/kept")
+        client.retry(client.set, "/kept", b"before the kill")
         session = wait_until(lambda: client.client_id)
 
         cluster.disconnect_clients()
         wait_until(lambda: KazooState.SUSPENDED in states)
-        killed = cluster.kill_leader()
+        killed = asyncio.run(kill_the_leader_under_an_api_client(cluster))
         assert not killed.running
         assert cluster.leader() is not killed
         client.retry(client.set, "/kept", b"after the kill")

@@ -1,5 +1,6 @@
 """`znoded.testing.Server`, through its fixture."""
 
+import asyncio
 import socket
 from pathlib import Path
 
@@ -9,7 +10,16 @@ from kazoo.client import KazooClient, KazooState
 from tests.support.waiting import wait_until
 from tests.testing.clients import connected
 from tests.testing.programs import state_of
+from znoded.client.asyncio_io import asyncio_client
 from znoded.testing import Cluster, Server, ports
+
+
+async def kill_under_an_api_client(server):
+    async with asyncio_client(server.api_hosts, patience_s=300) as client:
+        await client.put("/key", b"kept")
+        server.kill()
+        server.start()
+        assert (await client.get("/key")).value == b"kept"
 
 
 @pytest.mark.znoded(config="[limits]\nacl_entries = 7")
@@ -38,6 +48,9 @@ def test_a_client_goes_through_each_fault(znoded_server):
         znoded_server.restart()
         assert client.retry(client.exists, "/kept")
 
+    asyncio.run(kill_under_an_api_client(znoded_server))
+    assert znoded_server.api_url == f"http://127.0.0.1:{znoded_server.api_port}"
+
     with pytest.raises(ValueError, match="there is no session 0x7b"):
         znoded_server.expire_session(123)
     with pytest.raises(ValueError, match="call its start"):
@@ -47,7 +60,7 @@ def test_a_client_goes_through_each_fault(znoded_server):
 
     znoded_server.close()
     assert not znoded_server.directory.exists()
-    assert znoded_server.port not in ports._reserved
+    assert not {znoded_server.port, znoded_server.api_port} & ports._reserved
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.1", znoded_server.port))
     with pytest.raises(RuntimeError, match="was closed"):

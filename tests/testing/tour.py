@@ -34,12 +34,6 @@ def tour(cluster):
     assert follower.stop() == 0
     follower.start()
 
-    killed = cluster.kill_leader()
-    assert not killed.running
-    with pytest.raises(RuntimeError, match="is not running"):
-        killed.pause()
-    killed.start()
-
     isolated = cluster.leader()
     cluster.partition(isolated)
     assert cluster.leader() is not isolated
@@ -47,3 +41,8 @@ def tour(cluster):
     for member in cluster:
         assert wait_until(lambda: api_get(member, "/kept"), ignoring=OSError)  # noqa: B023
         assert "Traceback" not in member.log(), member.log()
+
+    killed = cluster.kill_leader()
+    assert not killed.running
+    with pytest.raises(RuntimeError, match="is not running"):
+        killed.pause()
