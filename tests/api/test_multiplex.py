@@ -11,8 +11,9 @@ from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, Fields
 from znoded import multiplex
-from znoded.api import multiplexer, replay
+from znoded.api import locks, multiplexer, replay
 from znoded.net.http import REQUEST_TIMEOUT_S
+from znoded.net.scheduler import scheduler_of
 
 
 class Connection:
@@ -115,6 +116,56 @@ def test_a_burst_is_started_in_portions_and_a_pending_call_can_be_cancelled(
     connection.write(10, multiplex.CANCEL)
     assert connection.results() == {1: "ok", 10: "stopping"}
     assert house.site.locks.waiting_count == 8
+
+
+def queue_up(connection: Connection, count: int) -> list[int]:
+    """The calls that wait behind the holder."""
+    asked = {"session": connection.house.session(40_000), "lock": "/lock", "timeout_ms": 600_000}
+    calls = [connection.send("lock/acquire", asked) for _ in range(count)]
+    answered = connection.results()
+    return [call for call in calls if call not in answered]
+
+
+def test_many_withdrawals_take_turns_and_are_all_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(locks, "WITHDRAWALS", 2)
+    house = ApiHouse()
+    many, other = Connection(house), Connection(house, "127.0.0.2")
+    calls, (single,) = queue_up(many, 21), queue_up(other, 1)
+    revision, queue = house.member.tree.zxid, house.member.tree.children[b"/lock"]
+    for call in calls:
+        many.write(call, multiplex.CANCEL)
+    other.write(single, multiplex.CANCEL)
+    lengths = []
+    while len(queue) > 1:  # each commit takes a second
+        for _ in range(10):
+            house.turn()
+        house.commit()
+        house.clock.rightNow += 1
+        lengths.append(len(queue))
+        assert len(lengths) < 100
+    assert lengths[0] == 22 - 2 - 1, "the other client does not wait for its turn behind these"
+    assert house.member.tree.zxid == revision + 21, "one write for each"
+    ends = [json.loads(frame.payload or b"") for frame in many.frames() if frame.kind >= 200]
+    assert [end["error"].get("withdrawn") for end in ends] == [True] * 20
+    assert not house.site.locks._turns._by_client
+
+
+def test_a_repeated_cancel_is_queued_once(house: ApiHouse) -> None:
+    connection = Connection(house)
+    (call,) = queue_up(connection, 2)
+    scheduler = scheduler_of(house.clock)
+    scheduler.defer(lambda: None, multiplexer.CANCEL_LANE)
+    for _ in range(10):
+        connection.write(call, multiplex.CANCEL)
+    assert len(scheduler._lanes[multiplexer.CANCEL_LANE]) == 2
+    assert connection.results() == {call: "stopping"}
+
+
+def test_a_request_that_is_too_large_is_counted_as_a_plain_one_is(house: ApiHouse) -> None:
+    connection = Connection(house)
+    connection.write(1, multiplex.REQUEST, bytes(house.site.body_limit_bytes + 1))
+    assert connection.results() == {1: "value_too_large"}
+    assert house.site.backend.limiter.hits["frame_bytes"] == 1
 
 
 def test_a_client_that_does_not_read_is_not_served_until_it_does(house: ApiHouse) -> None:

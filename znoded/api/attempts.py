@@ -54,6 +54,10 @@ class Attempt:
         self.path = self.prefix + secrets.token_hex(REQUEST_BYTES).encode() + b"-lock-"
         #: Something was written for it that is not known to have been refused.
         self.may_be_in_line = False
+        #: The outcome of its last write is not known, so the tree may not show it yet.
+        self.may_be_written_yet = False
+        #: Its withdrawal does not queue behind others any more.
+        self.had_turn = False
         #: Path -> the version with which it was taken over.
         self.taken: dict[bytes, int] = {}
         #: Those of them that another request may have answered with the lock.

@@ -19,6 +19,7 @@ from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import Fields, session_id_of, text_of, value_of
 from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
+from znoded.api.turns import Turns
 from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
@@ -36,6 +37,8 @@ INFIX = b"__lock__"
 WITHDRAW_RETRY_S = 1.0
 #: How long an answer waits for that. A member without a quorum withdraws it when there is one again.
 WITHDRAW_PATIENCE_S = 2.0
+#: So many contenders of one client are withdrawn at a time, so that others' writes do not queue behind thousands.
+WITHDRAWALS = 256
 #: Of those who left the line since its holder came. Everybody waits while they are looked at, some milliseconds.
 DELETIONS_LOOKED_AT = 1_000
 
@@ -48,6 +51,8 @@ class Locks:
         self.queues = Queues(backend)
         #: How many wait for their turn.
         self.waiting_count = 0
+        self._turns = Turns(backend.waiting, WITHDRAWALS)
+        self._withdrawn_count = 0
 
     def told(self, path: bytes, identities: Identities) -> Fields:
         """What may be told of a contender: the schema Contender."""
@@ -83,13 +88,11 @@ class Locks:
                 await self._delete(path, token, wish.identities)
             return held
         except CancelledError:
-            withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
-            if await self._backend.waiting.for_work(withdrawing, WITHDRAW_PATIENCE_S) and not attempt.may_be_in_line:
+            if await self._leave(attempt) and not attempt.may_be_in_line:
                 raise errors.withdrawn() from None
             raise
         except Exception as error:
-            withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
-            if not await self._backend.waiting.for_work(withdrawing, WITHDRAW_PATIENCE_S):
+            if not await self._leave(attempt):
                 raise errors.outcome_unknown() from error  # it goes on, but not if this member ends
             raise
 
@@ -123,12 +126,16 @@ class Locks:
 
     async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
         """Write what puts a contender of the attempt in line, or makes it one of the attempt."""
-        before, attempt.may_be_in_line = attempt.may_be_in_line, True
+        before = attempt.may_be_in_line, attempt.may_be_written_yet
+        attempt.may_be_in_line = attempt.may_be_written_yet = True
         try:
-            return await self._backend.write(request, attempt.wish.identities)
+            committed = await self._backend.write(request, attempt.wish.identities)
         except errors.ApiError as error:
-            attempt.may_be_in_line = before or error.code == "outcome_unknown"
+            if error.code != "outcome_unknown":
+                attempt.may_be_in_line, attempt.may_be_written_yet = before
             raise
+        attempt.may_be_written_yet = False
+        return committed
 
     async def _take_over(self, attempt: Attempt) -> None:
         """Make the contenders of other requests for the same wish those of this one. Raises superseded."""
@@ -222,6 +229,16 @@ class Locks:
             raise errors.lock_lost(text_of(attempt.wish.lock))
         return own
 
+    async def _leave(self, attempt: Attempt) -> bool:
+        """Have it withdrawn, and wait: whether that has ended. Time behind others that make progress does not count."""
+        withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
+        while True:
+            had_turn, count = attempt.had_turn, self._withdrawn_count
+            if await self._backend.waiting.for_work(withdrawing, WITHDRAW_PATIENCE_S):
+                return True
+            if had_turn or count == self._withdrawn_count:
+                return False
+
     async def _withdraw(self, attempt: Attempt) -> None:
         """Leave the line, whatever it takes; a session that ended has left it."""
         wish = attempt.wish
@@ -231,18 +248,25 @@ class Locks:
             and self._backend.availability.serving
         ):
             try:
-                # Behind this write, all that was written for this attempt before is applied.
-                await self._backend.write(TxnRequest(0, (), (), ()), ())
-                nodes = self._backend.tree.nodes  # not before the wait: a snapshot replaces them
-                for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
-                    await self._delete(path, czxid_of(node), wish.identities, version_of(node))
+                async with self._turns.of(wish.identities):
+                    attempt.had_turn = True
+                    await self._delete_withdrawable(attempt)
                 if not self._withdrawable(attempt) and not attempt.is_taking:
                     attempt.may_be_in_line = bool(attempt.maybe_held)
+                    self._withdrawn_count += 1
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
                     return  # nor could its client take it away: it goes with the session
             await self._backend.waiting.sleep(WITHDRAW_RETRY_S)
+
+    async def _delete_withdrawable(self, attempt: Attempt) -> None:
+        if attempt.may_be_written_yet:
+            # Behind this write, all that was written for this attempt before is applied.
+            await self._backend.write(TxnRequest(0, (), (), ()), ())
+        nodes = self._backend.tree.nodes  # not before the wait: a snapshot replaces them
+        for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
+            await self._delete(path, czxid_of(node), attempt.wish.identities, version_of(node))
 
     # ---- giving it back
 

@@ -18,7 +18,7 @@ from znoded import multiplex
 from znoded.api import errors
 from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
-from znoded.net.http import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S
+from znoded.net.http import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.scheduler import scheduler_of
 
 if TYPE_CHECKING:
@@ -109,10 +109,9 @@ class Multiplexer:
                 self._abort()
                 return
             elif payload is None:
-                is_too_large = size_bytes > self.site.body_limit_bytes
-                self._refuse(
-                    call, errors.value_too_large(self.site.value_limit_bytes) if is_too_large else errors.busy()
-                )
+                refusal = Refusal.BODY_TOO_LARGE if size_bytes > self.site.body_limit_bytes else Refusal.BUSY
+                status, _, body = self.site.refused(self.channel, refusal, "")
+                self.send(call, status, body)
             else:
                 self._pending[call] = payload
                 self._pending_bytes += len(payload) + PENDING_CALL_BYTES
@@ -138,7 +137,8 @@ class Multiplexer:
         """An active call must not go on to take a lock. Parked ones may be thousands, so they take turns."""
         if call in self._active:
             call.abandon()
-        else:
+        elif not call.is_cancelled:
+            call.is_cancelled = True
             self._scheduler.run(call.abandon, CANCEL_LANE)
 
     def advance(self) -> None:
@@ -284,7 +284,7 @@ class MultiplexedCall:
         self.method, _, target = line[:READ_AHEAD_BYTES].partition(b" ")
         self.path, _, self._query = target.partition(b"?")
         self._is_too_long = len(line) > READ_AHEAD_BYTES
-        self.is_gone = False
+        self.is_gone = self.is_cancelled = False
         self.interrupt: Callable[[], None] | None = None
         self.sink: MultiplexedSink | None = None
         self._has_ended = False
