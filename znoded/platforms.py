@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import sys
+import time
 
 #: How a kernel, a file system or a sandbox says that it does not offer a call. None of them reports lost data.
 UNSUPPORTED = frozenset((errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.EPERM, errno.ENOTTY))
@@ -36,6 +37,17 @@ def require_linux(what: str) -> None:
     """Raises UnsupportedPlatform on any other system."""
     if not IS_POSIX or sys.platform != "linux":
         raise UnsupportedPlatform(f"{what} needs Linux")
+
+
+def elapsed_s() -> float:
+    """A monotonic clock that goes on while the machine sleeps, as a session's timeout does."""
+    # Linux has CLOCK_BOOTTIME for that. On macOS CLOCK_MONOTONIC counts sleep, and `time.monotonic` does not.
+    # Windows has neither, and there `time.monotonic` counts it.
+    if sys.platform != "win32" and hasattr(time, "clock_gettime"):
+        for name in ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC"):
+            if hasattr(time, name):
+                return time.clock_gettime(getattr(time, name))
+    return time.monotonic()
 
 
 def fsync(descriptor: int) -> None:

@@ -44,7 +44,7 @@ class FakeStream:
         data, self._received = self._received, b""
         return data
 
-    def write(self, data: bytes) -> None:
+    async def write(self, data: bytes) -> None:
         if not self._has_ended:
             self._member.receive(self, data)
 

@@ -12,8 +12,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from tests.api.harness import ApiHouse
 from tests.client.fake_cell import FakeIo, FakeStream
 from znoded import multiplex
-from znoded.client import ApiError, Client, Events, Held, Unavailable
-from znoded.client.connections import PLAIN_WAITS
+from znoded.client import ApiError, Client, Events, Held, Progress
+from znoded.client.connections import LOCK_PLACES, PLAIN_WAITS
 
 MANY = 260  # more than the connections that one address may have
 
@@ -28,7 +28,7 @@ class Wire(FakeStream):
         self.unsent = b""
         self.is_frozen = self._is_closing = False
 
-    def write(self, data: bytes) -> None:
+    async def write(self, data: bytes) -> None:
         self.unsent += (
             data if self._world.multiplexes else re.sub(rb"/v1/(multiplex|session/keepalives)", b"/v1/new", data)
         )
@@ -240,13 +240,26 @@ def test_a_request_that_is_too_large_does_not_end_the_others() -> None:
     assert isinstance(small[0], int)
 
 
-def test_without_multiplexing_a_watch_that_gets_no_connection_says_why() -> None:
-    world = World(False, max_plain_waits=1, patience_s=2)
-    first = world.client.watch(key="/a")
-    world.result(anext(first))
-    _, outcome = world.start(anext(world.client.watch(key="/b")))
-    world.pass_time(3)
-    assert isinstance(outcome[0], Unavailable)
-    assert "max_plain_waits" in str(outcome[0])
-    world.result(first.aclose())
-    assert world.result(anext(world.client.watch(key="/b"))).revision
+def test_without_multiplexing_watches_never_queue_and_leave_room_for_lock_waits() -> None:
+    world = World(False)
+    watches = [world.client.watch(key="/a") for _ in range(PLAIN_WAITS + 10)]
+    firsts = [world.start(anext(watch)) for watch in watches]
+    world.settle()
+    assert all(isinstance(outcome[0], Progress) for _, outcome in firsts)
+    for _ in range(100):
+        world.start(world.lock())
+    world.pass_time(11)
+    assert len(world.queue) == 1 + LOCK_PLACES
+    assert not world.session.is_lost
+    for watch in watches:
+        world.result(watch.aclose())
+    assert len(world.queue) == 100
+
+
+def test_a_lock_whose_answer_arrives_when_the_session_may_have_expired_is_not_held() -> None:
+    world = World()
+    _, outcome = world.start(world.lock())
+    world.now_s = lambda: world.session.lost_at_s  # as after a pause of the process
+    world.settle()
+    assert outcome[0].code == "session_expired"
+    assert not world.queue

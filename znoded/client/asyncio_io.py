@@ -11,6 +11,7 @@ from znoded.client.client import Client
 from znoded.client.connections import PLAIN_WAITS
 from znoded.client.members import Members
 from znoded.client.sockets import Descriptor
+from znoded.platforms import elapsed_s
 
 T = TypeVar("T")
 
@@ -36,7 +37,7 @@ class AsyncioStream:
         """Some bytes; none when the peer closed it."""
         return await self._reader.read(READ_BYTES)
 
-    def write(self, data: bytes) -> None:
+    async def write(self, data: bytes) -> None:
         """Send them, or queue them."""
         if self._is_usable:
             self._writer.write(data)
@@ -71,8 +72,8 @@ class AsyncioIo:
             return await work
 
     def now_s(self) -> float:
-        """The loop's clock."""
-        return asyncio.get_running_loop().time()
+        """Not the loop's clock, which stops while the machine sleeps."""
+        return elapsed_s()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run it beside; what is returned cancels it."""

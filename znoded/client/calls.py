@@ -19,7 +19,7 @@ class Call(Protocol):
     def is_done(self) -> bool: ...
 
     def send(self, method: str, target: str, body: bytes) -> None:
-        """Send the request, without waiting between opening the call and this."""
+        """Queue the request, without waiting between opening the call, this and the first `read`."""
 
     async def read(self) -> bytes:
         """More of the answer's body, possibly nothing. Raises OSError, ProtocolError."""

@@ -15,7 +15,7 @@ from znoded.client.calls import Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError, basic
-from znoded.client.io import Io, Signal
+from znoded.client.io import Io, Signal, new_signal
 from znoded.client.keep_alives import KeepAlives
 from znoded.client.locks import Held, acquire
 from znoded.client.members import Member, Members, parse_members
@@ -55,7 +55,7 @@ class Client:
     another one is asked.
 
     Any number of tasks may use it at a time: their calls share three connections to a member. Where a member does not
-    multiplex, each lock wait and stream needs a connection, and `max_plain_waits` of them have one at a time.
+    multiplex, each lock wait and stream needs a connection, and at most `max_plain_waits` lock waits have one.
 
     As an async context manager, it closes its sessions and its connections at the end of the block. In a forked child
     it opens connections of its own; the parent's sessions are lost there, and its calls raise ForkError.
@@ -106,7 +106,7 @@ class Client:
                 closed.set()
 
         try:
-            signals = {session: self.io.signal() for session in self._sessions}
+            signals = {session: new_signal(self.io) for session in self._sessions}
             for session, closed in signals.items():
                 self.io.spawn(close(session, closed))
             for closed in signals.values():
@@ -225,7 +225,8 @@ class Client:
     ) -> Held:
         """Wait for a lock, for 600 s at most. Leaves nothing in line behind when it is cancelled.
 
-        Raises ApiError, with lock_timeout if it was not free in time; ValueError; ForkError.
+        Raises ApiError, with lock_timeout if it was not free in time, and with session_expired if the session may have
+        expired; ValueError; ForkError.
         """
         if not 0 <= timeout_s <= WAIT_MOST_S:
             raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {WAIT_MOST_S:g}")
@@ -303,17 +304,8 @@ class Client:
                 await pauses.next(member, error)
 
     async def _stream(self, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
-        """The lines of one call, until it breaks; none if it was not made. Raises as a call does, and Unavailable."""
-        began_s = self.io.now_s()
-        opened = await self._connections.open(WAIT, ANSWER_TIMEOUT_S, self.patience_s)
-        if opened is None:
-            if self.io.now_s() - began_s < self.patience_s:
-                return
-            raise Unavailable(
-                "the member does not multiplex, and other waits and streams have all max_plain_waits connections: "
-                "upgrade the server, let the HTTP proxy pass on upgrades, or raise max_plain_waits"
-            )
-        with closing(opened[0]) as call:
+        """The lines of one call, until it breaks. Raises as a call does."""
+        with closing(await self._connections.open_stream(ANSWER_TIMEOUT_S)) as call:
             call.send("GET", f"/v1/{path}?{urlencode(query)}", b"")
             lines, refusal = Lines(), b""
             while not call.is_done:

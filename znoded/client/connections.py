@@ -10,7 +10,7 @@ from znoded import multiplex
 from znoded.client.calls import CONNECT_TIMEOUT_S, Call
 from znoded.client.gate import Gate
 from znoded.client.http import Exchange, ProtocolError
-from znoded.client.io import Io, Stream
+from znoded.client.io import Io, Stream, has_signals
 from znoded.client.members import Member
 from znoded.client.multiplexed import Link
 from znoded.client.pool import Pool
@@ -20,6 +20,8 @@ from znoded.forks import Origin
 UNAVAILABLE = frozenset((429, 502, 503, 504))
 #: The default for `max_plain_waits`. With the other lanes it stays below 250 connections and 256 descriptors.
 PLAIN_WAITS = 180
+#: So many of those places are never taken by streams.
+LOCK_PLACES = 32
 
 
 class Lane(NamedTuple):
@@ -39,7 +41,7 @@ RELEASE = Lane("releases", "urgent", 128, 8)
 REQUEST = Lane("requests", "requests", 64, 16)
 #: For a lock, without waiting for it.
 TRY = Lane("tries", "waits", 128, 8)
-#: For a lock, or a stream. Its plain limit is the client's `max_plain_waits`.
+#: For a lock. Its plain limit is the client's `max_plain_waits`.
 WAIT = Lane("waits", "waits", 1 << 62, PLAIN_WAITS)
 
 
@@ -89,14 +91,24 @@ class Connections:
                 route = await self._route(member, lane, timeout_s)
                 if self._gate(route, lane) is not gate:
                     return None
-            if isinstance(route, Link):
-                call = route.open(gate.leave)
-            else:
-                call = await route.open(min(timeout_s, CONNECT_TIMEOUT_S), gate.leave)
+            call = await _open(route, timeout_s, gate.leave)
             return call, queued_s
         finally:
             if call is None:
                 gate.leave()
+
+    async def open_stream(self, timeout_s: float) -> Call:
+        """A call for a stream. It never queues, as no place may ever become free, but leaves fewer for lock waits.
+
+        Raises as `open` does.
+        """
+        route = await self._route(self._current(), WAIT, timeout_s)
+        leave = self._gate(route, WAIT).take_spare(LOCK_PLACES)
+        try:
+            return await _open(route, timeout_s, leave)
+        except BaseException:
+            leave()
+            raise
 
     def close(self) -> None:
         """Close the idle connections, and the others when their calls are closed."""
@@ -109,7 +121,7 @@ class Connections:
         return (self._gates if isinstance(route, Link) else self._plain_gates)[lane]
 
     async def _route(self, member: Member, lane: Lane, timeout_s: float) -> Link | Pool:
-        if member not in self._pools:
+        if member not in self._pools and has_signals(self._io):
             link = self._link(member, lane.channel)
             if await link.connected(timeout_s):
                 return link
@@ -142,8 +154,7 @@ class Connections:
         """A multiplexed connection; None if the member answers as to an ordinary request."""
         stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
         try:
-            stream.write(exchange.request("GET", multiplex.PATH, b"", upgrade=multiplex.PROTOCOL))
-            await self._io.within(multiplex.SILENCE_S, _answered(stream, exchange))
+            await self._io.within(multiplex.SILENCE_S, _ask_to_upgrade(stream, exchange))
         except BaseException:
             stream.close()
             raise
@@ -155,6 +166,13 @@ class Connections:
         return None
 
 
-async def _answered(stream: Stream, exchange: Exchange) -> None:
+async def _open(route: Link | Pool, timeout_s: float, on_close: Callable[[], None]) -> Call:
+    if isinstance(route, Link):
+        return route.open(on_close)
+    return await route.open(min(timeout_s, CONNECT_TIMEOUT_S), on_close)
+
+
+async def _ask_to_upgrade(stream: Stream, exchange: Exchange) -> None:
+    await stream.write(exchange.request("GET", multiplex.PATH, b"", upgrade=multiplex.PROTOCOL))
     while not exchange.is_done:
         list(exchange.receive(await stream.read()))

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Callable
 
-from znoded.client.io import Io, Signal
+from znoded.client.io import Io, Signal, new_signal
 
 
 class Gate:
@@ -26,7 +27,7 @@ class Gate:
         if not self.is_full:
             self._free -= 1
             return
-        turn = self._io.signal()
+        turn = new_signal(self._io)
         self._waiting[turn] = None
         try:
             await turn.wait()
@@ -36,6 +37,13 @@ class Gate:
             else:
                 self.leave()
             raise
+
+    def take_spare(self, kept: int) -> Callable[[], None]:
+        """Take a place if more than `kept` are free, and otherwise go without. What is returned undoes it."""
+        if self._free <= kept:
+            return lambda: None
+        self._free -= 1
+        return self.leave
 
     def leave(self) -> None:
         """Give the place to the next caller."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 
 T = TypeVar("T")
+
+#: Between two looks at a `PolledSignal`, growing.
+POLL_S, POLL_MOST_S = 0.001, 0.05
 
 
 class Signal(Protocol):
@@ -24,8 +27,8 @@ class Stream(Protocol):
     async def read(self) -> bytes:
         """Some bytes; none when the peer closed it. Raises OSError."""
 
-    def write(self, data: bytes) -> None:
-        """Send them, or queue them in memory. `read` reports a connection that is broken."""
+    async def write(self, data: bytes) -> None:
+        """Send all of them, or queue them in memory. Raises OSError, or leaves that to `read`."""
 
     def is_closed(self) -> bool:
         """Whether the peer closed it, as far as is known here; asked while nothing is to come."""
@@ -35,7 +38,10 @@ class Stream(Protocol):
 
 
 class Io(Protocol):
-    """An event loop. Its awaitables are those that its own coroutines can await."""
+    """An event loop. Its awaitables are those that its own coroutines can await.
+
+    It may also have a method `signal()` that makes a `Signal`. Without one, the client does not multiplex.
+    """
 
     async def connect(self, host: str, port: int, tls: Any) -> Stream:
         """A connection; with TLS if `tls` is not None (what that is, each loop says). Raises OSError."""
@@ -52,5 +58,32 @@ class Io(Protocol):
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run it beside; what is returned cancels it."""
 
-    def signal(self) -> Signal:
-        """A new one."""
+
+class PolledSignal:
+    """A `Signal` for an `Io` that makes none."""
+
+    def __init__(self, io: Io) -> None:
+        self._io = io
+        self._is_set = False
+
+    def set(self) -> None:
+        """Its waiters notice when they look next."""
+        self._is_set = True
+
+    async def wait(self) -> None:
+        """Return when it is set."""
+        pause_s = POLL_S
+        while not self._is_set:
+            await self._io.sleep(pause_s)
+            pause_s = min(2 * pause_s, POLL_MOST_S)
+
+
+def has_signals(io: Io) -> bool:
+    """Whether it can wake a task without polling."""
+    return hasattr(io, "signal")
+
+
+def new_signal(io: Io) -> Signal:
+    """One that is not set."""
+    signal: Signal = cast(Any, io).signal() if has_signals(io) else PolledSignal(io)
+    return signal

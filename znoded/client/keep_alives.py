@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from znoded.client.errors import ApiError, Unavailable
-from znoded.client.io import Signal
+from znoded.client.io import Signal, new_signal
 from znoded.forks import ForkError, Origin
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class KeepAlives:
             key = timeout_ms, tenant
             batch = self._collecting.get(key)
             if batch is None or len(batch.secrets) >= BATCH_SESSIONS:
-                batch = self._collecting[key] = Batch(io.signal(), until_s)
+                batch = self._collecting[key] = Batch(new_signal(io), until_s)
                 io.spawn(self._send_batch(batch, timeout_ms, tenant))
             batch.secrets.append(secret)
             await batch.done.wait()

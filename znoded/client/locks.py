@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from znoded.client.errors import ApiError, LockLost, Unavailable
@@ -18,6 +19,11 @@ if TYPE_CHECKING:
 
 #: What tells that no contender of this attempt is in line. Others may come from a member that did not know of one.
 NOT_IN_LINE = frozenset(("lock_timeout", "lock_lost", "session_expired"))
+MAY_HAVE_EXPIRED = {
+    "code": "session_expired",
+    "message": "the session may have expired, since no keep-alive was confirmed in time",
+    "action": "Create a new session.",
+}
 
 log = logging.getLogger("znoded.client")
 
@@ -85,20 +91,30 @@ async def acquire(
         fields["acl"] = acl
     deadline_s = client.io.now_s() + timeout_s
     sent: list[Call] = []
+    held: Held | None = None
     try:
         if tries_first and timeout_s:
             try:
-                return await _ask(client, session, fields, client.io.now_s(), sent)
+                held = await _ask(client, session, fields, client.io.now_s(), sent)
             except ApiError as error:
                 if error.code != "lock_timeout":
                     raise
                 sent.clear()
-        return await _ask(client, session, fields, deadline_s, sent)
+        held = held or await _ask(client, session, fields, deadline_s, sent)
     except BaseException as error:
         has_left = isinstance(error, ApiError) and error.code in NOT_IN_LINE
         if sent and not has_left and not session.origin.is_inherited:
             client.io.spawn(_withdraw(client, session, fields, sent))
         raise
+    if session.is_lost:  # the answer may be older than the session's end, and nothing keeps the session alive any more
+        client.io.spawn(_give_back(held))
+        raise ApiError(410, MAY_HAVE_EXPIRED)
+    return held
+
+
+async def _give_back(held: Held) -> None:
+    with suppress(ApiError, Unavailable, ForkError):  # then it goes with the session
+        await held.release()
 
 
 async def _ask(client: Client, session: Session, fields: dict[str, Any], deadline_s: float, sent: list[Call]) -> Held:

@@ -10,14 +10,14 @@ from itertools import count
 from znoded import multiplex
 from znoded.client.calls import IDLE_MOST_S
 from znoded.client.http import ProtocolError
-from znoded.client.io import Io, Signal, Stream
+from znoded.client.io import Io, Signal, Stream, new_signal
 
 #: Silence is counted in so many reads that time out, so that one stall of this process is not taken for it.
 SILENT_READS = 3
 
 
 class Link:
-    """One connection for any number of calls. It has a task only while it connects or has open calls."""
+    """One connection for any number of calls. It has tasks only while it connects or has open calls."""
 
     def __init__(self, io: Io, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
         """`upgrade` connects, and gives None if the member does not multiplex."""
@@ -26,7 +26,7 @@ class Link:
         self.channel = ""
         self._stream: Stream | None = None
         self._failure: Exception | None = None
-        self._connected = io.signal()
+        self._connected = new_signal(io)
         self._is_connecting = True
         self._decoder = multiplex.Decoder()
         self._numbers = count(1)
@@ -34,7 +34,8 @@ class Link:
         self._calls: dict[int, SharedCall] = {}
         #: The callers that wait for the connection, and the calls that are not closed.
         self._users = 0
-        self._is_reading = self._is_retired = False
+        self._unsent: list[bytes] = []
+        self._is_reading = self._is_writing = self._is_retired = False
         self._used_s = io.now_s()
         io.spawn(self._connect(upgrade))
 
@@ -94,7 +95,10 @@ class Link:
     def write(self, number: int, kind: int, payload: bytes = b"") -> None:
         """Send a frame."""
         if self._stream is not None:
-            self._stream.write(multiplex.encode(number, kind, payload))
+            self._unsent.append(multiplex.encode(number, kind, payload))
+            if not self._is_writing:
+                self._is_writing = True
+                self.io.spawn(self._write())
 
     def closed(self) -> None:
         """A call is closed."""
@@ -116,6 +120,16 @@ class Link:
                 self._fail(failure)
             self._is_connecting = False
             self._connected.set()
+
+    async def _write(self) -> None:
+        try:
+            while self._unsent and self._stream is not None:
+                frames, self._unsent = self._unsent, []
+                await self._stream.write(b"".join(frames))
+        except OSError as error:
+            self._fail(error)
+        finally:
+            self._is_writing = False
 
     async def _read(self) -> None:
         failure: Exception = ConnectionError("reading was cancelled")
@@ -229,7 +243,7 @@ class SharedCall:
         self._wake()
 
     async def _change(self) -> None:
-        self._changed = self._link.io.signal()
+        self._changed = new_signal(self._link.io)
         await self._changed.wait()
 
     def _wake(self) -> None:

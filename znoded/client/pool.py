@@ -52,6 +52,7 @@ class PlainCall:
         self._stream = stream
         self._exchange = exchange
         self._on_close = on_close
+        self._unsent = b""
 
     @property
     def status(self) -> int:
@@ -62,9 +63,12 @@ class PlainCall:
         return self._exchange.is_done
 
     def send(self, method: str, target: str, body: bytes) -> None:
-        self._stream.write(self._exchange.request(method, target, body))
+        self._unsent = self._exchange.request(method, target, body)
 
     async def read(self) -> bytes:
+        request, self._unsent = self._unsent, b""
+        if request:
+            await self._stream.write(request)
         return b"".join(self._exchange.receive(await self._stream.read()))
 
     def close(self) -> None:

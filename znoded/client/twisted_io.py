@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -18,6 +17,7 @@ from znoded.client.client import Client
 from znoded.client.connections import PLAIN_WAITS
 from znoded.client.members import Members
 from znoded.client.sockets import Descriptor
+from znoded.platforms import elapsed_s
 
 T = TypeVar("T")
 
@@ -62,7 +62,7 @@ class TwistedStream(Protocol):
         data, self._received = b"".join(self._received), []
         return data
 
-    def write(self, data: bytes) -> None:
+    async def write(self, data: bytes) -> None:
         """Queue them."""
         transport: Any = self.transport
         if not self._has_ended and not self._descriptor.origin.is_inherited:
@@ -137,7 +137,7 @@ class TwistedIo:
 
     def now_s(self) -> float:
         """Not the reactor's clock, which is the time of day: set back, it would keep an expired session alive."""
-        return time.monotonic()
+        return elapsed_s()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
         """Run it beside; what is returned cancels it."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-import time
 from typing import Protocol
+
+from znoded.platforms import elapsed_s
 
 
 class Event(Protocol):
@@ -33,13 +33,7 @@ class SystemClock:
     """A monotonic clock that goes on while the machine sleeps, as a session's timeout does."""
 
     def now_s(self) -> float:
-        # Linux has CLOCK_BOOTTIME for that. On macOS CLOCK_MONOTONIC counts sleep, and `time.monotonic` does not.
-        # Windows has neither, and there `time.monotonic` counts it.
-        if sys.platform != "win32" and hasattr(time, "clock_gettime"):
-            for name in ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC"):
-                if hasattr(time, name):
-                    return time.clock_gettime(getattr(time, name))
-        return time.monotonic()
+        return elapsed_s()
 
     def wait(self, event: Event, timeout_s: float | None) -> None:
         event.wait(timeout_s)
