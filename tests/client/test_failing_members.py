@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.client.fake_cell import FakeCell
+from tests.client.fake_cell import PORT, FakeCell
 from znoded.client import ApiError, Client, Held, Progress, Session, Unavailable
 from znoded.client.calls import IDLE_MOST_S
 from znoded.client.client import ANSWER_TIMEOUT_S, PAUSE_MOST_S, STREAM_TIMEOUT_S
@@ -106,6 +106,18 @@ def test_a_slow_keep_alive_does_not_delay_the_next() -> None:
     cell.let_pass(8)
     slow, following = cell.members[2].asked_for("session/keepalive")
     assert following.at_s == pytest.approx(slow.at_s, abs=0.1)
+
+
+def test_a_keep_alive_tries_each_member_while_other_tasks_turn_back_to_a_silent_one() -> None:
+    cell = FakeCell(3)
+    client = cell.client()
+    session = session_of(cell, client)
+    del cell.members[0].answers["session/keepalive"]
+    for _ in range(1100):
+        for refusing in ("member-1", "member-2"):  # as watches do that are refused there
+            client.next_member((refusing, PORT))
+        cell.let_pass(0.01)
+    assert not session.is_lost
 
 
 def test_a_session_that_no_member_keeps_alive_is_lost_in_time(caplog: pytest.LogCaptureFixture) -> None:

@@ -345,14 +345,14 @@ class Client:
         origin = Origin()
         while True:
             origin.check("this request", NEW_CALL)
-            member = self._members[0]
+            member = pauses.untried(self._members) if within_s is not None else self._members[0]
             failure: Exception
             began_s = self.io.now_s()
             lane, queue_s = URGENT.get(path, REQUEST), None
             if wait_until_s is not None:
                 lane, queue_s = (WAIT, wait_until_s - began_s) if began_s < wait_until_s else (TRY, None)
             try:
-                opened = await self._connections.open(lane, timeout_s, queue_s)
+                opened = await self._connections.open(member, lane, timeout_s, queue_s)
             except (OSError, ProtocolError, TimeoutError) as error:
                 await pauses.next(member, error)
                 continue
@@ -406,11 +406,20 @@ class _Pauses:
         self._pause_s = min(PAUSE_S, pause_most_s)
         #: From the first failure on: what went before may have been a long wait, at a member that was well.
         self._deadline_s: float | None = None
+        self._failures: Counter[Member] = Counter()
+
+    def untried(self, members: list[Member]) -> Member:
+        """The first of those that have failed least often.
+
+        The current one would not do: other tasks move on from members that refuse, and come to rest at a silent one.
+        """
+        return min(members, key=self._failures.__getitem__)
 
     async def next(self, member: Member, failure: Exception) -> None:
         """Turn from the member that failed to another one, after a while. Raises Unavailable."""
         io = self._client.io
         self._client.next_member(member)
+        self._failures[member] += 1
         if self._deadline_s is None:
             self._deadline_s = io.now_s() + self._patience_s
         if io.now_s() >= self._deadline_s:

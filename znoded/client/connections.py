@@ -68,13 +68,15 @@ class Connections:
         """Whether a wait would have to queue for a connection."""
         return self._current() in self._pools and self._plain_gates[WAIT].is_full
 
-    async def open(self, lane: Lane, timeout_s: float, queue_s: float | None = None) -> tuple[Call, float] | None:
-        """A call to the current member, and for how long it has queued.
+    async def open(
+        self, member: Member, lane: Lane, timeout_s: float, queue_s: float | None = None
+    ) -> tuple[Call, float] | None:
+        """A call, and for how long it has queued.
 
-        None if it has queued for `queue_s`, or in vain because the member has changed. Raises OSError, ProtocolError
-        or TimeoutError if there is no connection within `timeout_s`.
+        None if it has queued for `queue_s`, or in vain because the current member has changed. Raises OSError,
+        ProtocolError or TimeoutError if there is no connection within `timeout_s`.
         """
-        member = self._current()
+        current = self._current()
         route = await self._route(member, lane, timeout_s)
         gate = self._gate(route, lane)
         began_s, is_queued = self._io.now_s(), gate.is_full
@@ -86,7 +88,7 @@ class Connections:
         call: Call | None = None
         try:
             if is_queued:
-                if self.origin.is_inherited or self._current() != member:
+                if self.origin.is_inherited or self._current() != current:
                     return None
                 route = await self._route(member, lane, timeout_s)
                 if self._gate(route, lane) is not gate:
