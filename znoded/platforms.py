@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import signal
 import sys
 import time
 
@@ -15,7 +16,7 @@ try:
 except ImportError:
     IS_POSIX = False
 else:
-    IS_POSIX = sys.platform != "win32"
+    IS_POSIX = sys.platform != "win32" and hasattr(os, "geteuid")
 
 
 class UnsupportedPlatform(RuntimeError):
@@ -33,10 +34,21 @@ def require_posix(what: str) -> None:
         raise needs_posix(what)
 
 
+def has_linux_processes() -> bool:
+    """Whether /proc and Linux's own calls are there. A chroot or an emulation can have only the name."""
+    has_calls = hasattr(os, "pipe2") and hasattr(signal, "sigwaitinfo")
+    return IS_POSIX and sys.platform == "linux" and has_calls and os.path.isdir("/proc/self")
+
+
+def needs_linux(what: str) -> UnsupportedPlatform:
+    """As `needs_posix`."""
+    return UnsupportedPlatform(f"{what} needs Linux, with /proc mounted")
+
+
 def require_linux(what: str) -> None:
     """Raises UnsupportedPlatform on any other system."""
-    if not IS_POSIX or sys.platform != "linux":
-        raise UnsupportedPlatform(f"{what} needs Linux")
+    if not has_linux_processes():
+        raise needs_linux(what)
 
 
 def elapsed_s() -> float:

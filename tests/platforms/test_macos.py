@@ -101,4 +101,4 @@ def test_serve_runs_a_cluster_until_it_is_stopped(tmp_path):
 )
 def test_what_needs_linux_says_so(tmp_path, command, arguments):
     done = znoded(MACOS, *command.split(), *arguments, cwd=tmp_path)
-    assert (done.returncode, done.stdout, done.stderr) == (1, "", f"znoded {command} needs Linux\n")
+    assert (done.returncode, done.stdout, done.stderr) == (1, "", f"znoded {command} needs Linux, with /proc mounted\n")

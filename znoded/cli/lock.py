@@ -10,7 +10,7 @@ import click
 
 from znoded.cli.seconds import Seconds
 from znoded.cli.zk_client import Connection, connection_options, path_argument
-from znoded.platforms import IS_POSIX
+from znoded.platforms import has_linux_processes, needs_linux
 
 
 @click.command()
@@ -35,8 +35,8 @@ def lock(
     expire. The exit status is the command's, or 75 if the lock was not free within --wait, or 76 if the command had to
     be stopped.
     """
-    if sys.platform != "linux" or not IS_POSIX:  # elsewhere a process cannot keep track of all its descendants
-        raise click.ClickException("znoded lock needs Linux")
+    if sys.platform != "linux" or not has_linux_processes():  # elsewhere it cannot keep track of its descendants
+        raise needs_linux("znoded lock")
     from znoded.cli import lock_holder
 
     if path == "/":
