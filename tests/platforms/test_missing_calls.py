@@ -28,3 +28,9 @@ def test_a_command_says_in_one_line_what_it_needs(removal, arguments, message):
     arguments = [each.format(port=free_port()) for each in arguments]
     done = subprocess.run([sys.executable, "-c", program, *arguments], cwd=ROOT, capture_output=True, text=True)
     assert (done.returncode, done.stdout, done.stderr) == (1, "", message)
+
+
+def test_twistd_says_in_one_line_what_the_plugin_needs():
+    program = "from twisted.scripts.twistd import run; import os, signal; del os.geteuid, signal.SIGBUS; run()"
+    done = subprocess.run([sys.executable, "-c", program, "znoded"], cwd=ROOT, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (1, "twistd znoded needs Linux or macOS; on Windows, use WSL\n")
