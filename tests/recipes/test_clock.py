@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from znoded import platforms
 from znoded.recipes import clock
 
 SYSTEMS = {
@@ -15,5 +16,5 @@ SYSTEMS = {
 
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_sleep_counts(monkeypatch, system):
-    monkeypatch.setattr(clock, "time", SimpleNamespace(**SYSTEMS[system]))
+    monkeypatch.setattr(platforms, "time", SimpleNamespace(**SYSTEMS[system]))
     assert clock.SystemClock().now_s() == 1.0
