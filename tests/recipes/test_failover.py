@@ -7,10 +7,12 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 
 from tests.recipes.proxy import Proxy
+from tests.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock, Standing
 from znoded.recipes.failover import Failover
 from znoded.testing import Server
+from znoded.testing.certificates import make_certificates
 
 
 @pytest.fixture(scope="module")
@@ -25,9 +27,9 @@ def stack():
         yield stack
 
 
-def hold(stack, addresses, timeout_s, path):
+def hold(stack, addresses, timeout_s, path, **options):
     """The client, its lease, and the list of its changes of state."""
-    client, states = KazooClient(",".join(addresses), timeout=timeout_s, randomize_hosts=False), []
+    client, states = KazooClient(",".join(addresses), timeout=timeout_s, randomize_hosts=False, **options), []
     client.start()
     stack.callback(client.close)
     stack.callback(client.stop)
@@ -49,6 +51,22 @@ def test_a_lease_outlasts_silence_at_each_step_of_a_connection(stack, port, path
     first.stall()
     wait_until(lambda: len(states) > 1 and lease.standing is not Standing.JEOPARDY)
     assert (lease.standing, states) == (Standing.SAFE, [KazooState.SUSPENDED, KazooState.CONNECTED])
+
+
+def test_a_lease_outlasts_silence_over_tls(tmp_path, path):
+    made, port = make_certificates(tmp_path), free_port()
+    config = (
+        f'[client.tls]\nlisten = ["tcp:{port}:interface=127.0.0.1"]\n'
+        f'certificate = "{made.server_certificate}"\nprivate_key = "{made.server_key}"\n'
+    )
+    with Server(config=config), ExitStack() as stack:
+        proxies = [stack.enter_context(Proxy(port)) for _ in range(3)]
+        addresses = [each.address for each in proxies]
+        _, lease, states = hold(stack, addresses, 10, path, use_ssl=True, ca=str(made.ca_certificate))
+        for each in proxies[:2]:  # the second one stalls the handshake
+            each.stall()
+        wait_until(lambda: len(states) > 1 and lease.standing is not Standing.JEOPARDY)
+        assert (lease.standing, states) == (Standing.SAFE, [KazooState.SUSPENDED, KazooState.CONNECTED])
 
 
 def test_a_busy_connection_stays(stack, port, path):

@@ -7,8 +7,9 @@ import pytest
 
 from tests.recipes.handlers import start
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
-from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing
+from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
 from znoded.recipes.dispatcher import WINDOW, Dispatcher, Priority
+from znoded.recipes.listings import LONG
 from znoded.recipes.per_client import per_client
 from znoded.testing import Cluster
 
@@ -37,6 +38,36 @@ def test_they_survive_a_frozen_server_and_a_failover_under_each_handler():
         cluster.disconnect_clients()
         assert after("recover\n") == {f"{HELD} held 0 turns\n"}
         assert after("\n") == {f"{WAITING} turns\n"}
+
+
+@pytest.mark.slow
+def test_5000_leases_survive_the_death_of_the_leader_at_default_limits():
+    with Cluster() as cluster:
+        leader = cluster.leader()
+        hosts = ",".join(each.hosts for each in sorted(cluster.members, key=lambda each: each is not leader))
+        with start("many_leases", "threading", hosts, "/many", 5000, 0, 40) as program:
+            assert program.stdout.readline() == "5000 held 0 turns\n"
+            leader.kill()
+            program.stdin.write("recover\n")
+            assert program.stdout.readline() == "5000 held 0 turns\n"
+            program.stdin.write("\n")
+            assert program.stdout.readline() == "0 turns\n"
+
+
+def test_a_handover_parses_only_new_names(connect, path, monkeypatch):
+    client, parsed, parse = connect(timeout_s=60), [], names.parse
+    lock = FencedLock(client, path)
+    with lock:
+        waiters = [InThread(lambda: lock.acquire().release()) for _ in range(LONG)]
+        wait_until(lambda: len(client._data_watchers) == LONG + 1)
+        others = client.transaction()
+        for _ in range(LONG):
+            others.create(f"{path}/other__lock__", ephemeral=True, sequence=True)
+        others.commit()
+        monkeypatch.setattr(names, "parse", lambda name: parsed.append(name) or parse(name))
+    for each in waiters:
+        each.result()
+    assert len(parsed) == LONG
 
 
 def test_a_confirmation_passes_all_that_wait(connect, proxy):

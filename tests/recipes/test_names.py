@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 from znoded.recipes.names import Queue, ahead_by, own, parse, prefixes, queue
 
 ME = "0123456789abcdef0123456789abcdef"
@@ -76,3 +78,15 @@ def test_numbers_are_read_as_the_server_writes_them() -> None:
 
 def test_a_queue_has_each_contender_once() -> None:
     assert [each.sequence for each in queue([*pair(ME, 4), *pair(OTHER, 0), "x-lock-0000000002"])] == [0, 2, 4]
+
+
+def test_an_earlier_queue_does_not_change_who_is_ahead() -> None:
+    rng, earlier = random.Random(1), None
+    numbers = [*range(2**31 - 20, 2**31, 2), *range(-(2**31), -(2**31) + 20, 2), *range(-10, 10, 2)]
+    names = [name for number in numbers for name in pair(f"{number % 2**32:032x}", number, rng.random() < 0.5)]
+    names += ["leases", *(f"kept-{name}" for name in names[::7])]
+    for _ in range(200):
+        children = rng.sample(names, rng.randrange(len(names)))
+        fresh, earlier = Queue(children), Queue(children, earlier)
+        for mine in queue(children):
+            assert earlier.predecessor(mine.name, mine) == fresh.predecessor(mine.name, mine)

@@ -3,11 +3,29 @@
 from __future__ import annotations
 
 import threading
+from functools import lru_cache
 from typing import Any
 
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
 from znoded.recipes.per_client import per_client
+
+#: For so many paths with more than `LONG` children, the process keeps the latest queue, to parse only new names.
+REMEMBERED, LONG = 8, 100
+
+
+@lru_cache(REMEMBERED)
+def _latest(_path: str) -> list[Queue]:
+    """A cell for one queue. It needs no mutex, since any queue serves as the earlier one."""
+    return [Queue(())]
+
+
+def _parsed(path: str, children: list[str]) -> Queue:
+    if len(children) <= LONG:
+        return Queue(children)
+    cell = _latest(path)
+    cell[0] = queue = Queue(children, cell[0])
+    return queue
 
 
 class Listings:
@@ -37,7 +55,7 @@ class Listings:
             return [self._client.get_children_async(path)]
 
         def listed(reply: Reply) -> None:
-            shared.finish([] if reply.error else [Queue(reply.result())], reply.error)
+            shared.finish([] if reply.error else [_parsed(path, reply.result())], reply.error)
             with self._guard:
                 following = self._unsent.get(path)
                 if following is None:

@@ -77,11 +77,16 @@ def own(children: Iterable[str], own_id: str) -> list[Contender]:
 
 
 class Queue:
-    """The children of a lock, sorted once for all who look for their predecessor among them."""
+    """The children of a lock, sorted once for all who look for their predecessor among them.
 
-    def __init__(self, children: Iterable[str]) -> None:
-        self.names = frozenset(children)
-        self._all = sorted(filter(None, map(parse, self.names)), key=lambda each: (_position(each), each.name))
+    `earlier` may be any other queue. It does not change the result, but names that it has are not parsed again.
+    """
+
+    def __init__(self, children: Iterable[str], earlier: Queue | None = None) -> None:
+        self.names = names = frozenset(children)
+        self._all: list[Contender] = [each for each in earlier._all if each.name in names] if earlier else []
+        if added := list(filter(None, map(parse, names - earlier.names if earlier else names))):
+            self._all = sorted(self._all + added, key=lambda each: (_position(each), each.name))
         self._exclusive = [each for each in self._all if not each.is_shared]
 
     def predecessor(self, own_id: str, mine: Contender) -> str | None:
