@@ -12,10 +12,11 @@ from znoded.recipes import FencedElection, FencedLock, ForkError, LeaseLost, Sta
 
 
 def fork(name):
-    """Without its patches, gevent has to be told of a fork."""
+    hub = sys.modules["eventlet.hubs"].get_hub() if name == "eventlet" else None
+    poll = getattr(hub, "poll", None)
     pid = os.fork()
-    if name == "gevent" and not pid:
-        sys.modules["gevent"].reinit()
+    if type(poll).__name__ == "epoll" and not pid:
+        assert hub.poll is not poll, "a shared epoll object hangs the parent, but not each time"
     return pid
 
 
@@ -31,6 +32,11 @@ def child_and_parent(name, hosts, root):
     lock = FencedLock(client, f"{root}/a", on_standing=lambda _lease, standing: told.append(standing))
     by_hosts, free = FencedLock(hosts, f"{root}/b"), FencedLock(hosts, f"{root}/c")
     election = FencedElection(client, f"{root}/d")
+    stopped = started(name, hosts)
+    restarted = FencedLock(stopped, f"{root}/f")
+    restarted.acquire().release()
+    stopped.stop()
+    stopped.close()
 
     def wait():
         try:
@@ -51,6 +57,12 @@ def child_and_parent(name, hosts, root):
             for use in (lock.acquire, lock.contenders, election.campaign, election.leader):
                 pytest.raises(ForkError, use)
             pytest.raises(ForkError, FencedLock(unused, f"{root}/e").acquire)
+            client.stop()  # as in a post_fork hook
+            for start in (client.start, client.start_async, client.restart):
+                pytest.raises(ForkError, start).match("make a new KazooClient")
+            client.close()
+            stopped.start(60)
+            restarted.acquire().release()
             assert by_hosts.try_acquire() is None
             with free as own, own.guarded() as own_writes:
                 own_writes.create(f"{root}/by-child")

@@ -11,8 +11,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
-from znoded.forks import ForkError, Origin
-from znoded.recipes.inherited import is_inherited, note_use
+from znoded.forks import Origin
+from znoded.recipes.inherited import is_inherited, note_use, refuse
 
 CONNECT_TIMEOUT_S = 15.0
 CLOSE_TIMEOUT_S = 5.0
@@ -70,10 +70,7 @@ class Connection:
             self.client = KazooClient(client, connection_retry=_RETRY)
         elif is_inherited(client):
             if not replace_inherited:
-                raise ForkError(
-                    "this KazooClient was started before a fork, and its session belongs to the parent process: "
-                    'start a new one after the fork, or pass "HOST:PORT"'
-                )
+                refuse()
             self.client = _like(client)
         self.is_own = self.client is not client
         if self.is_own:

@@ -6,16 +6,17 @@ import logging
 import os
 import socket
 import struct
+import sys
 import threading
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 from weakref import WeakKeyDictionary, WeakSet
 
 from kazoo.client import KazooClient
 from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.forks import Origin, after_fork
+from znoded.forks import ForkError, Origin, after_fork
 
 _used: WeakSet[Any] = WeakSet()
 _inherited: WeakSet[Any] = WeakSet()
@@ -47,6 +48,14 @@ def is_inherited(client: Any) -> bool:
     return _creator_of(client._connection._read_sock) not in (0, os.getpid())
 
 
+def refuse() -> NoReturn:
+    """Raises the error for any use of an inherited client."""
+    raise ForkError(
+        "this KazooClient was started before a fork, and its session belongs to the parent process: "
+        'make a new KazooClient after the fork, or give the recipe "HOST:PORT"'
+    )
+
+
 def _creator_of(pair_end: Any) -> int:
     """The id of the process that made a socket pair; 0 where the system does not tell."""
     if option := getattr(socket, "SO_PEERCRED", None):
@@ -60,15 +69,33 @@ def _detach_all() -> None:
         if not client._stopped.is_set():
             _inherited.add(client)
             _detach(client)
-    if _inherited:  # under gevent, a thread of the parent that ends here would print a KeyError
-        for thread in set(getattr(threading, "_dangling", ())).difference(threading.enumerate()):
+    if _inherited:  # under gevent and eventlet, a thread of the parent that ends here would print a KeyError
+        threads = set(getattr(threading, "_dangling", ())).difference(threading.enumerate())
+        for thread in threads.union(getattr(sys.modules.get("eventlet.green.threading"), "_dangling", ())):
             vars(thread)["_delete"] = lambda: None
+        # Both keep the parent's epoll object. The child's events would reach the parent, and hang its client.
+        if any(getattr(client.handler, "name", "") == "sequential_gevent_handler" for client in _inherited):
+            sys.modules["gevent"].reinit()  # only gevent's patched fork does this by itself
+        if hubs := sys.modules.get("eventlet.hubs"):
+            _unshare_epoll(hubs.get_hub())
+
+
+def _unshare_epoll(hub: Any) -> None:
+    kind: Any = type(getattr(hub, "poll", None))
+    if kind.__name__ != "epoll":
+        return
+    hub.poll = kind()
+    for descriptor in {each for listeners in hub.listeners.values() for each in listeners}:
+        with suppress(OSError):  # closed already
+            hub.register(descriptor, new=True)
 
 
 def _detach(client: Any) -> None:
     """Stop the child's copy without a word to the server. Under gevent and eventlet it would go on running."""
     client._state, client.state = KeeperState.CLOSED, KazooState.LOST
     client.state_listeners = set()
+    # Both would wait for the parent's connection thread to end.
+    client.start_async, client.close = refuse, lambda: None
     client._reset_session()
     client._live, client._stopped = client.handler.event_object(), client.handler.event_object()
     client._stopped.set()
