@@ -54,10 +54,9 @@ async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: in
     holders = await Tasks(client, (client.lock(sessions[0], lock) for lock in [*locks, "/one"])).results()
     tokens: dict[str, list[int]] = {held.lock: [held.token] for held in holders}
 
-    async def take(number: int, lock: str) -> int:
+    async def take(number: int, lock: str) -> None:
         async with await client.lock(sessions[number % SESSIONS], lock, timeout_s=TIMEOUT_S) as held:
             tokens[lock].append(held.token)
-        return held.token
 
     async def watch(key: str) -> None:
         async with aclosing(client.watch(key=key, after=start)) as lines:
@@ -74,8 +73,8 @@ async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: in
     assert sum(map(len, client._connections._links.values())) <= 3 * len(api_cell.addresses)
     leader.kill()
     await Tasks(client, (held.release() for held in holders)).results()
-    taken = await taking.results()
-    assert taken[-ON_ONE_LOCK:] == [waiter["token"] for waiter in queue["waiters"]], "a waiter lost its place"
+    await taking.results()
+    assert tokens["/one"][1:] == [waiter["token"] for waiter in queue["waiters"]], "a waiter lost its place"
     assert all(each == sorted(set(each)) for each in tokens.values())
     await Tasks(client, (client.put(key, b"") for key in keys)).results()
     await watching.results()
