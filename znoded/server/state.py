@@ -31,6 +31,7 @@ def tree_options(config: Config) -> TreeOptions:
         history_memory_bytes=buffer_bytes(config, TreeOptions().history_memory_bytes),
         history_retention_ms=config.history.retention_ms,
         children_bytes=config.limits.children_bytes,
+        child_lists_bytes=buffer_bytes(config, TreeOptions().child_lists_bytes),
         acl_entries=config.limits.acl_entries,
         keyspace_bytes=config.limits.keyspace_bytes,
         sasl_ids=config.auth.has_sasl,

@@ -23,7 +23,7 @@ class TreeOptions:
     identities of these schemes, as far as clients can gain them. `children_bytes`: the names of a znode's children
     together. `acl_entries`: the entries of one ACL. `keyspace_bytes`: the limit that this member sets when it leads,
     0 for none and None for the default; the one in force is `Tree.keyspace_limit_bytes`. `history_memory_bytes`: how
-    much of the history may wait in memory for a checkpoint.
+    much of the history may wait in memory for a checkpoint. `child_lists_bytes`: the cache of encoded child lists.
     """
 
     ttl_nodes: bool = True
@@ -37,6 +37,7 @@ class TreeOptions:
     children_bytes: int = 32 * 1024 * 1024
     acl_entries: int = 1_000
     keyspace_bytes: int | None = None
+    child_lists_bytes: int = 32 * 1024 * 1024
 
     def encode(self) -> bytes:
         """All but what is kept of the history, which decides nothing: every member keeps what it likes."""

@@ -99,6 +99,8 @@ def plain_create(
         siblings[path] = None
         tree.overhead_bytes = overhead_bytes
         tree.children_bytes[parent] = names_bytes
+        if parent in tree.child_lists.kept:
+            tree.child_lists.added(parent, path)
     else:
         tree.link(path, parent, owner)
     tree.history.add((zxid, time_ms, _CREATED, path, b"", node, None, parent_end))

@@ -54,20 +54,13 @@ def exists(tree: Tree, path: bytes, identities: Identities) -> Reply:
 def get_children(tree: Tree, path: bytes, identities: Identities) -> Reply:
     """op getChildren: the names of the children, in no order."""
     err, _ = get_data(tree, path, identities)
-    return err, b"" if err else _names(tree, path)
+    return err, b"" if err else tree.child_lists.encoded(path)
 
 
 def get_children2(tree: Tree, path: bytes, identities: Identities) -> Reply:
     """op getChildren2: the names of the children and the Stat."""
     err, node = get_data(tree, path, identities)
-    return err, b"" if err else _names(tree, path) + stat_of(node)
-
-
-def _names(tree: Tree, path: bytes) -> bytes:
-    children = tree.children.get(path, ())
-    begin = len(path) + 1 if path != b"/" else 1
-    names = [encode_int(len(child) - begin) + child[begin:] for child in paced(children, tree.pulse)]
-    return encode_int(len(children)) + b"".join(names)
+    return err, b"" if err else tree.child_lists.encoded(path) + stat_of(node)
 
 
 def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:

@@ -226,6 +226,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.created, tree.acls, tree.kinds, tree.dirty = {}, {}, {}, Dirty()
     tree.shared_acls = shared = SharedAcls()
     tree.indexes.clear()
+    tree.child_lists.clear()
     tree.nodes = dict(read_table(NODES))
     tree.created = {path: INT.unpack(value)[0] for path, value in read_table(CREATED)}
     tree.acls = {path: shared.add(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}

@@ -30,6 +30,7 @@ from znoded.tree.acl import (
     allowed,
     fix_acl,
 )
+from znoded.tree.child_lists import ChildLists
 from znoded.tree.commands import (
     ATTACH,
     DECIDED_RECONFIG,
@@ -102,6 +103,7 @@ class Tree:
         self.children: dict[bytes, dict[bytes, None]] = {}
         #: Path -> the bytes of the names of its children; no entry for those without.
         self.children_bytes: dict[bytes, int] = {}
+        self.child_lists = ChildLists(self, options.child_lists_bytes)
         #: Path -> how many children were ever created, which numbers sequential ones; no entry for none.
         self.created: dict[bytes, int] = {}
         #: Path -> its ACL; no entry for the open one.
@@ -374,6 +376,8 @@ class Tree:
         else:
             siblings[path] = None
             self.children_bytes[parent] += name_bytes(path, parent)
+        if parent in self.child_lists.kept:
+            self.child_lists.added(parent, path)
         if owner in self.sessions:
             self.sessions[owner].own(path)
         elif owner:
@@ -388,6 +392,8 @@ class Tree:
         else:
             del self.children[parent]
             del self.children_bytes[parent]
+        if parent in self.child_lists.kept:
+            self.child_lists.removed(parent, path)
         self.overhead_bytes -= memory.link_overhead(self, path, parent)
         if owner in self.sessions:
             self.sessions[owner].disown(path)
