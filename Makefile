@@ -141,8 +141,9 @@ sim: $(VENV)/installed-test ## simulated cells under trouble, cores and whole me
 	$(BIN)/python -m pytest -m slow tests/simulation
 	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
-replay: $(VENV)/installed-test newest-python ## LOGS=200 generated logs give one state in all processes; with micromamba, on the newest Python too
+replay: $(VENV)/installed-test newest-python ## LOGS=200 generated logs give one state in all processes and at the last release; with micromamba, on the newest Python too
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
+	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) --release
 
 fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills and cuts: SEEDS=1000 simulated, ROUNDS=100 real
 	$(BIN)/python -m tests.simulation.locks $(FIRST_SEED) $(SEEDS)

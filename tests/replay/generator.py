@@ -5,7 +5,7 @@ from collections import Counter
 
 from tests.migrate import files
 from tests.replay import hostile
-from znoded.feature_level import CURRENT
+from znoded.feature_level import CURRENT, Level
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_strings, encode_vector
@@ -45,19 +45,20 @@ OLD_SESSIONS = [11 << 56 | number for number in range(1, 4)]
 
 
 class Generator:
-    """`effective` counts, by op, the commands that changed the state."""
+    """`effective` counts, by op, the commands that changed the state. The log stays at or below `top_level`."""
 
-    def __init__(self, seed):
+    def __init__(self, seed, top_level=CURRENT):
         self.chance = random.Random(seed)
         self.pick = self.chance.choice
         self.tree, self.log = Tree(), []
         self.effective = Counter()
         self._now_ms = 1_700_000_000_000
-        self._level = self.pick([1, CURRENT, CURRENT])
+        self._top_level = top_level
+        self._level = self.pick([1, top_level, top_level])
         self._copies = {}
         if seed % 3 == 0:
-            self._add(migration_ops.begin(self._time_ms(), Phase.FOLLOWING, 1))
-        self._begin_term()
+            self.add(migration_ops.begin(self.time_ms(), Phase.FOLLOWING, 1))
+        self._begin_any_term()
 
     def generate(self, length):
         steps = {
@@ -65,15 +66,15 @@ class Generator:
             self._multi: 10,
             self._txn: 8,
             self._set_up_feature: 5,
-            self._contend: 3,
-            self._session: 8,
-            self._sweep: 2,
-            self._move: 8,
+            self.contend: 3,
+            self.change_session: 8,
+            self.sweep: 2,
+            self.move: 8,
             self._members: 1,
             self._alarm: 1,
-            self._voter_memory: 0.6,
-            self._begin_term: 0.6,
-            self._repeat: 2,
+            self._voter_memory: 0.6 if self._top_level >= Level.HEALING else 0,
+            self._begin_any_term: 0.6,
+            self.repeat: 2,
             self._migrate: 0.4,
         }
         while len(self.log) < length:
@@ -83,7 +84,7 @@ class Generator:
                 self.chance.choices(list(steps), list(steps.values()))[0]()
         return self.log
 
-    def _add(self, command):
+    def add(self, command):
         before = self._summary()
         self.log.append(command)
         apply_unheard(self.tree, len(self.log), [command])
@@ -95,7 +96,7 @@ class Generator:
         meta = {key: value for key, value in meta_of(tree).items() if key not in (b"zxid", b"base")}
         return dict(tree.nodes), meta, [(each.id, each.attach) for each in tree.sessions.values()]
 
-    def _time_ms(self):
+    def time_ms(self):
         self._now_ms += self.chance.randrange(2000)
         return self.pick(hostile.TIMES_MS) if self.chance.random() < 0.02 else self._now_ms
 
@@ -128,16 +129,16 @@ class Generator:
 
     # ---- clients
 
-    def _live_session(self):
+    def live_session(self):
         if len(self.tree.sessions) < 3:
             self._new_session()
         return self.pick(list(self.tree.sessions.values()) or [None])
 
-    def _command(self, op, record, session=None, identities=None):
-        session = session or self._live_session()
+    def command(self, op, record, session=None, identities=None):
+        session = session or self.live_session()
         head = (session.id, session.attach, session.sequence + 1) if session else (1, 1, 1)
         encoded = encode_identities(identities or self.pick(hostile.IDENTITIES))
-        return encode_command(self._time_ms(), *head, op, encoded, record)
+        return encode_command(self.time_ms(), *head, op, encoded, record)
 
     def _write(self):
         op, request = self._request()
@@ -147,7 +148,7 @@ class Generator:
         if self.chance.random() < 0.03:
             at = self.chance.randrange(len(record))
             record = record[:at] + self.pick([b"", b"\xff" * 4 + record[at + 4 :]])
-        self._add(self._command(op, record))
+        self.add(self.command(op, record))
 
     def _multi(self):
         operations = [self._request() for _ in range(self.chance.randint(1, 4))]
@@ -156,7 +157,7 @@ class Generator:
             again = CreateRequest(path, self._value(path), OPEN_ACL, self.pick([0, 1]))
             operations[:1] = (Op.DELETE, DeleteRequest(path, -1)), (Op.CREATE, again)
         operations.append((Op.CHECK, CheckRequest(path, self.pick([-1, -1, 99]))))
-        self._add(self._command(Op.MULTI, MultiRequest(tuple(operations)).encode()))
+        self.add(self.command(Op.MULTI, MultiRequest(tuple(operations)).encode()))
 
     def _txn_op(self):
         path, infix = self.pick([self._existing(), self._new_path()]), self.pick([None, b"__lock__"])
@@ -167,35 +168,35 @@ class Generator:
         compare = Compare(self._existing(), self.chance.randrange(4), self.chance.randrange(4), b"x", 1)
         then, otherwise = (tuple(self._txn_op() for _ in range(self.chance.randint(1, 3))) for _ in range(2))
         owner = self.pick([0, *self.tree.sessions])
-        self._add(self._command(TXN, TxnRequest(owner, (compare,), then, otherwise).encode()))
+        self.add(self.command(TXN, TxnRequest(owner, (compare,), then, otherwise).encode()))
 
-    def _put(self, path, data, flags=0, session=None):
+    def put(self, path, data, flags=0, session=None):
         """As the superuser, with the parents."""
         if parent_of(path) not in self.tree.nodes:
-            self._put(parent_of(path), b"")
+            self.put(parent_of(path), b"")
         if path in self.tree.nodes:
             op, request = Op.SET_DATA, SetDataRequest(path, data, -1)
         else:
             op, request = Op.CREATE, CreateRequest(path, data, OPEN_ACL, flags)
-        self._add(self._command(op, request.encode(), session, hostile.IDENTITIES[-1]))
+        self.add(self.command(op, request.encode(), session, hostile.IDENTITIES[-1]))
 
     def _set_up_feature(self):
         name = self.pick(hostile.TENANTS)
         if self.chance.random() < 0.4:
-            self._put(POLICIES + b"/" + name, self.pick(hostile.POLICIES))
+            self.put(POLICIES + b"/" + name, self.pick(hostile.POLICIES))
         else:
             top = self.pick([b"/" + name, b"/" + name, self._existing().rstrip(b"/")])
-            self._put(quota.ROOT + top + b"/zookeeper_limits", self.pick(hostile.LIMITS))
-            self._put(quota.ROOT + top + b"/zookeeper_stats", self.pick(hostile.VALUES))
+            self.put(quota.ROOT + top + b"/zookeeper_limits", self.pick(hostile.LIMITS))
+            self.put(quota.ROOT + top + b"/zookeeper_stats", self.pick(hostile.VALUES))
 
-    def _contend(self):
+    def contend(self):
         """A session has several contenders of a lock with a delay, among those of others, and often expires."""
-        lock, session = self.pick([b"/lock", b"/t/lock"]), self._live_session()
-        self._put(lock_delay.ROOT + lock, b"1000")
+        lock, session = self.pick([b"/lock", b"/t/lock"]), self.live_session()
+        self.put(lock_delay.ROOT + lock, b"1000")
         for name in self.chance.sample(hostile.NUMBERED, 4):
-            self._put(lock + b"/" + name, b"", CreateFlags.EPHEMERAL, self.pick([session, session, None]))
+            self.put(lock + b"/" + name, b"", CreateFlags.EPHEMERAL, self.pick([session, session, None]))
         if session and self.chance.random() < 0.6:
-            self._add(proposals.expire_session(self._time_ms(), session.id, session.attach, self.tree.term))
+            self.add(proposals.expire_session(self.time_ms(), session.id, session.attach, self.tree.term))
 
     # ---- servers
 
@@ -203,10 +204,10 @@ class Generator:
         member = self.pick([1, 2, 200])
         number = self.tree.session_numbers.get(member, 0) + 1
         session_id = int.from_bytes((member << 56 | number).to_bytes(8), signed=True)
-        self._add(proposals.new_session(self._time_ms(), session_id, 1, 10_000, self.pick([None, b"p" * 16])))
+        self.add(proposals.new_session(self.time_ms(), session_id, 1, 10_000, self.pick([None, b"p" * 16])))
 
-    def _session(self):
-        session, time_ms = self._live_session(), self._time_ms()
+    def change_session(self):
+        session, time_ms = self.live_session(), self.time_ms()
         if session is None or self.chance.random() < 0.2:
             self._new_session()
             return
@@ -214,50 +215,52 @@ class Generator:
         receipts = receipts_command(time_ms, dict.fromkeys(self.tree.sessions, self.tree.zxid))
         others = [
             proposals.expire_session(time_ms, session.id, session.attach, self.tree.term),
-            self._command(Op.CLOSE_SESSION, b"", session),
-            self._command(Op.SYNC, encode_buffer(b"/\xff"), session),
+            self.command(Op.CLOSE_SESSION, b"", session),
+            self.command(Op.SYNC, encode_buffer(b"/\xff"), session),
             *move_ops.end_sessions(time_ms, [session.id, 7]),
         ]
-        self._add(self.pick([attach, attach, receipts, receipts, *others]))
+        self.add(self.pick([attach, attach, receipts, receipts, *others]))
 
-    def _sweep(self):
+    def sweep(self):
         for path in sorted([*self.tree.kinds, *self.tree.kept]):
             if self.chance.random() < 0.5 and (node := self.tree.nodes.get(path)):
-                self._add(proposals.sweep_node(self._time_ms(), path, mzxid_of(node), pzxid_of(node)))
+                self.add(proposals.sweep_node(self.time_ms(), path, mzxid_of(node), pzxid_of(node)))
 
-    def _begin_term(self):
+    def _begin_any_term(self):
         flags = [self.chance.random() < 0.8 for _ in range(5)]
         limits = {
             "children_bytes": self.pick([800, 1 << 20]),
             "acl_entries": self.pick([2, 1000]),
             "keyspace_bytes": self.pick([None, None, 0, self.tree.keyspace_bytes + 2000]),
         }
-        options = TreeOptions(*flags, **limits)
+        self.begin_term(TreeOptions(*flags, **limits))
+
+    def begin_term(self, options):
         secret = self.chance.randbytes(32)
-        self._add(proposals.new_term(self._time_ms(), self.tree.term + 1, secret, options, self._level))
-        self._level = min(self._level + 1, CURRENT)
+        self.add(proposals.new_term(self.time_ms(), self.tree.term + 1, secret, options, self._level))
+        self._level = min(self._level + 1, self._top_level)
 
     def _members(self):
-        asked = self._command(Op.RECONFIG, ReconfigRequest(b"server.4=h:1:2", None, None, -1).encode())
+        asked = self.command(Op.RECONFIG, ReconfigRequest(b"server.4=h:1:2", None, None, -1).encode())
         roster, text = self.chance.randbytes(4), b"server.%d=h:1:2\n" % self.chance.randrange(1000)
         made, refused = proposals.made_reconfig(asked, roster, text), proposals.refused_reconfig(asked, -8)
-        self._add(self.pick([asked, made, made, refused, proposals.new_roster(self._time_ms(), roster, text)]))
+        self.add(self.pick([asked, made, made, refused, proposals.new_roster(self.time_ms(), roster, text)]))
 
     def _alarm(self):
-        alarm = alarms.Alarm(self.pick(hostile.NAMES + hostile.BAD_NAMES), len(self.log), self._time_ms())
-        clear = alarms.clear_command(self._time_ms(), list(self.tree.alarms.values())[:2])
-        self._add(self.pick([alarms.raise_command(alarm), alarms.raise_command(alarm), clear]))
+        alarm = alarms.Alarm(self.pick(hostile.NAMES + hostile.BAD_NAMES), len(self.log), self.time_ms())
+        clear = alarms.clear_command(self.time_ms(), list(self.tree.alarms.values())[:2])
+        self.add(self.pick([alarms.raise_command(alarm), alarms.raise_command(alarm), clear]))
 
     def _voter_memory(self):
         smallest = self.pick([1 << 40, 1 << 40, memory.estimate(self.tree) + 2000])
-        self._add(memory.command(self._time_ms(), self.tree.term, self.pick([{}, {1: smallest, 2: 1 << 41}])))
+        self.add(memory.command(self.time_ms(), self.tree.term, self.pick([{}, {1: smallest, 2: 1 << 41}])))
 
-    def _repeat(self):
+    def repeat(self):
         """A late copy of a command, or the beginning of one."""
         command = self.pick(self.log[-50:])
-        self._add(self.pick([command, command, command[: self.chance.randrange(len(command) + 1)]]))
+        self.add(self.pick([command, command, command[: self.chance.randrange(len(command) + 1)]]))
 
-    def _move(self):
+    def move(self):
         """The next step of a tenant's move. What left this tree comes back into it."""
         tree = self.tree
         name = self.pick(tree.moves.unfinished() or hostile.TENANTS)
@@ -284,21 +287,21 @@ class Generator:
             step = step._replace(payload=piece)
         else:
             op, step = purge
-        self._add(move_ops.step_command(self._time_ms(), 1, op, step))
+        self.add(move_ops.step_command(self.time_ms(), 1, op, step))
 
     # ---- a live migration
 
     def _decide(self, op, record=b""):
-        self._add(migration_ops.decision(self._time_ms(), op, self.tree.migration.generation, record))
+        self.add(migration_ops.decision(self.time_ms(), op, self.tree.migration.generation, record))
 
     def _of_link(self, op, record=b""):
-        self._add(migration_ops.of_link(op, self.tree.migration.link, record))
+        self.add(migration_ops.of_link(op, self.tree.migration.link, record))
 
     def _migrate(self):
         tree, migration, odds = self.tree, self.tree.migration, self.chance.random()
         if migration is None or (migration.phase is Phase.OWN and odds < 0.2):
-            self._add(
-                migration_ops.begin(self._time_ms(), Phase.FROZEN, tree.term, migration and migration.generation or 0)
+            self.add(
+                migration_ops.begin(self.time_ms(), Phase.FROZEN, tree.term, migration and migration.generation or 0)
             )
         elif migration.phase is Phase.OWN:
             self._legacy_txn() if odds < 0.5 else self._decide(migration_ops.FINISH)
@@ -308,12 +311,11 @@ class Generator:
             self._decide(*self.pick([(migration_ops.DISCARD,), (migration_ops.CUTOVER, b"\1")]))
         elif not migration.link:
             link = tree.term << migration_ops.LINK_COUNT_BITS | len(self.log)
-            self._add(migration_ops.of_link(migration_ops.LINK, link, generation=migration.generation))
+            self.add(migration_ops.of_link(migration_ops.LINK, link, generation=migration.generation))
         elif not migration.is_up and odds < 0.7:
             self._of_link(migration_ops.LOAD, b"".join(self._snapshot_item() for _ in range(3)))
         elif not migration.is_up:
-            zxid = max(tree.zxid, 1 << 32) + 3
-            self._of_link(migration_ops.LINK_UP, migration_ops.SYNCED.pack(zxid >> 32, zxid, 0) + encode_buffer(b"s"))
+            self._link_up()
         elif migration.is_holding and odds < 0.4:
             marker = migration_ops.Asked(migration_ops.CUTOVER, 0, True, self.pick([b"\1", b"\1", b"\0"]))
             self._commit(_legacy_multi([(Op.CHECK, encode_buffer(b"/") + encode_int(-1))]), 0, marker)
@@ -322,21 +324,36 @@ class Generator:
         else:
             self._steer_migration()
 
+    def take_over(self, items):
+        """End the migration that the log began with, if any, at once, with a snapshot of these items."""
+        if self.tree.migration:
+            self._migrate()
+            self._of_link(migration_ops.LOAD, b"".join(items))
+            self._link_up()
+            self._decide(migration_ops.DIVERGE, b"why")
+            self._decide(migration_ops.CUTOVER, b"\1")
+            self._decide(migration_ops.FINISH)
+            assert self.tree.migration is None
+
+    def _link_up(self):
+        zxid = max(self.tree.zxid, 1 << 32) + 3
+        self._of_link(migration_ops.LINK_UP, migration_ops.SYNCED.pack(zxid >> 32, zxid, 0) + encode_buffer(b"s"))
+
     def _steer_migration(self):
-        time_ms = self._time_ms()
+        time_ms = self.time_ms()
         version = self.tree.migration.board.version + self.pick([1, 1, 0, 2])
         board = Board(version, self.pick([False, False, True]), self.pick([None, 0, 2]), {2: 1, self.pick([1, 3]): 4})
         self.pick(
             [
-                lambda: self._add(migration_ops.set_board(time_ms, board)),
+                lambda: self.add(migration_ops.set_board(time_ms, board)),
                 lambda: self._decide(migration_ops.CUTOVER, b"\0"),
                 lambda: self._decide(migration_ops.SHOW_CONFIG, encode_buffer(self.pick([None, b"server.1=old"]))),
                 lambda: self._decide(migration_ops.DIVERGE, b"why"),
                 lambda: self._of_link(migration_ops.LINK_DOWN),
                 lambda: self._of_link(migration_ops.LINK_DOWN),
-                lambda: self._add(migration_ops.barrier(time_ms, 9)),
-                lambda: self._add(migration_ops.note(time_ms, b"hello")),
-                lambda: self._add(receipts_command(time_ms, dict.fromkeys(self.tree.sessions, self.tree.zxid))),
+                lambda: self.add(migration_ops.barrier(time_ms, 9)),
+                lambda: self.add(migration_ops.note(time_ms, b"hello")),
+                lambda: self.add(receipts_command(time_ms, dict.fromkeys(self.tree.sessions, self.tree.zxid))),
             ]
         )()
 
@@ -387,7 +404,7 @@ class Generator:
     def _commit(self, change, session_id, asked, attach=0):
         migration = self.tree.migration
         txn = files.txn(migration.legacy_zxid + 1, *change, session_id, -1 if asked.op else 1)
-        self._add(migration_ops.legacy_txn(migration.link, session_id, attach, 0, asked, txn))
+        self.add(migration_ops.legacy_txn(migration.link, session_id, attach, 0, asked, txn))
 
 
 def _legacy_multi(changes):

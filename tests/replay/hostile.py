@@ -62,3 +62,32 @@ ACLS = [
     None,
 ]
 TIMES_MS = [0, -1, 1 << 40, (1 << 53) - 1]
+ODD_PATHS = [
+    *(None, b"", b"/", b"//", b"//a", b"/a/", b"/a//b", b"/a/b/", b"a", b"a/b", b"/.", b"/..", b"/a/.", b"/a/../b"),
+    *(b"/...", b"/.a", b"/a/.b", b"/a\0", b"/\0/a", b"\0", b"/a/\1", b"/a/\x7f", b"/a/ ", b"/a/~", b"/a\n", b"/a/\xff"),
+    *(f"/a/{name}".encode() for name in ("é", "\x9f", "\ue000", "\uf900", "\ufff0", "\U0001f600")),
+    *(b"/zookeeper" + rest for rest in (b"", b"/", b"0", b"/a", b"/config", b"/config/a", b"/quota", b"/quota/")),
+    *(b"/zookeeper" + rest for rest in (b"/quota0", b"/tenants0", b"/tenants.", b"/lock_delay", b"/moves")),
+]
+MORE_IDENTITIES = [
+    ((b"sasl", b"super"),),
+    ((b"ip", b"10.0.0.2"), (b"digest", digest_id(b"eve:x"))),
+    ((b"digest", ALICE), (b"digest", digest_id(b"eve:x"))),
+]
+_RIGHTS = (Perm.READ, Perm.WRITE, Perm.CREATE, Perm.DELETE, Perm.ADMIN)
+#: Valid for most senders. Each right is withheld from strangers, and is the only one they have.
+STRICT_ACLS = [
+    *((Acl(Perm.ALL ^ right, b"world", b"anyone"), Acl(right, b"digest", ALICE)) for right in _RIGHTS),
+    *((Acl(right, b"world", b"anyone"), Acl(Perm.ALL, b"auth", b"")) for right in _RIGHTS),
+    tuple(Acl(right, b"ip", b"10.0.0.0/%d" % (27 + at)) for at, right in enumerate(_RIGHTS)),
+    (*(Acl(right, b"digest", ALICE) for right in _RIGHTS), Acl(Perm.READ, b"sasl", b"bob"), Acl(6, b"ip", b"::1")),
+    (Acl(Perm.ALL, b"digest", ALICE),),
+    (Acl(Perm.ALL, b"auth", None),),
+    (Acl(Perm.ALL, b"auth", b""), Acl(Perm.ALL, b"auth", b"x")),
+    (Acl(0, b"world", b"anyone"),),
+]
+BAD_ACLS = [
+    *(None, (), (Acl(Perm.ALL, None, None),), (Acl(Perm.ALL, b"world", None),), (Acl(Perm.ALL, b"world", b"me"),)),
+    (*OPEN_ACL, Acl(Perm.ALL, b"super", b"")),
+    (Acl(Perm.ALL, b"digest", b"a"), Acl(Perm.ALL, b"digest", None)),
+]

@@ -1,6 +1,9 @@
 """One process that replays logs: `python -m tests.replay.replayer LOGS WAY` prints a trace of each, as JSON.
 
-A trace has a line for what each stretch of the log answered and fired, and one for each part of the state after it.
+A trace has hashes by part and number: of each reply with its events and its command, and of each part of the state
+after each stretch of the log. With two more arguments, a part and a number, it has that value in full.
+
+This also runs with the package `znoded` of earlier revisions, from 0.4 on, so it imports only what they all have.
 """
 
 import hashlib
@@ -11,6 +14,7 @@ import sys
 import tempfile
 from collections import defaultdict
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,10 +28,14 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 
 #: The state is compared after every so many entries.
 STRETCH = 20
+ANSWER = "reply and events"
 
 
 class Way(NamedTuple):
-    """`restart` says what the tree is loaded from now and then: "checkpoint", a proxy's "snapshot", or nothing."""
+    """`restart` says what the tree is loaded from now and then: "checkpoint", a proxy's "snapshot", or nothing.
+
+    With a `batch` of 0, the commands go through `Tree.apply` and not `Tree.apply_batch`.
+    """
 
     name: str
     hash_seed: int
@@ -37,10 +45,16 @@ class Way(NamedTuple):
     options: TreeOptions = TreeOptions()
     python_flags: tuple[str, ...] = ()
 
+    @property
+    def keeps_everything(self):
+        """Whether it can be compared in what a restart or a local setting changes, too."""
+        return not self.restart and self.options == TreeOptions()
+
 
 _STRICT = TreeOptions(False, False, True, True, True, 0, 0, children_bytes=1, acl_entries=1, keyspace_bytes=1)
 WAYS = [
     Way("plain", 0),
+    Way("without batches", 4, batch=0),
     Way("one by one", 1, batch=1, options=_STRICT, python_flags=("-O", "-X", "int_max_str_digits=640")),
     Way("from checkpoints", 2, 7, "checkpoint", 0.3, TreeOptions(history_bytes=20_000, history_retention_ms=5000)),
     Way("from snapshots", 3, 3, "snapshot", 0.5, _STRICT, ("-X", "int_max_str_digits=0")),
@@ -58,33 +72,39 @@ class Listener:
 
 
 def trace(log, way, store):
-    chance, tree, lines = random.Random(way.hash_seed), Tree(way.options), []
+    """Each part, the number of the reply or of the last entry, and its value."""
+    chance, tree, stored = random.Random(way.hash_seed), Tree(way.options), defaultdict(dict)
+    answers = count(1)
+    if not way.batch:
+        tree.apply_batch = lambda first, commands: (tree.apply(*each) for each in enumerate(commands, first))
     for start in range(0, len(log), STRETCH):
-        output, end = [], min(start + STRETCH, len(log))
-        for first in range(start, end, way.batch):
-            last = min(first + way.batch, end)
-            _apply(tree, first + 1, log[first:last], output)
+        end, zxid = min(start + STRETCH, len(log)), tree.zxid
+        for first in range(start, end, way.batch or STRETCH):
+            last = min(first + (way.batch or STRETCH), end)
+            for answer in _apply(tree, first + 1, log[first:last]):
+                yield ANSWER, next(answers), answer
             if chance.random() < way.restart_odds:
                 tree = _restarted(tree, way, store, last)
-        for part, value in {"replies and events": output, **_state(tree)}.items():
-            lines.append(f"{part}, entries {start + 1} to {end}: {hashlib.sha1(ascii(value).encode()).hexdigest()}")
-    return lines
+        state = _state(tree) | (_local_state(tree, zxid, stored) if way.keeps_everything else {})
+        yield from ((part, end, value) for part, value in state.items())
 
 
-def _apply(tree, first_index, commands, output):
-    for run, results in runs(tree, first_index, commands, Listener(output)):
+def _apply(tree, index, commands):
+    asked = []
+    for run, results in runs(tree, index, commands, Listener(asked)):
         migration = tree.migration
-        for _ in run:
+        for command in run:
             *head, error, body = next(results)
-            output.append((*head, int(error), body, tree.zxid, [_plain(event) for event in tree.events]))
+            events = [(int(kind), path, _plain(acl)) for kind, path, acl in tree.events]
+            asked.append((*head, int(error), body, tree.zxid, events, command))
             tree.events.clear()
             if tree.migration is not migration:
                 break
+    return asked
 
 
-def _plain(event):
-    kind, path, acl = event
-    return int(kind), path, acl and [(int(perms), scheme, name) for perms, scheme, name in acl]
+def _plain(acl):
+    return acl and [(int(perms), scheme, name) for perms, scheme, name in acl]
 
 
 def _restarted(tree, way, store, index):
@@ -115,7 +135,8 @@ def _state(tree):
     )
     state["ephemerals"] = sorted((each.id, sorted(each.ephemerals or ())) for each in tree.sessions.values())
     state["kept"], state["keyspace"] = sorted(tree.kept.items()), tree.keyspace_bytes
-    state["memory"] = tree.overhead_bytes, tree.memory_limit_bytes
+    if hasattr(tree, "overhead_bytes"):
+        state["memory"] = tree.overhead_bytes, tree.memory_limit_bytes
     if not (tree.migration and tree.migration.is_loading):
         state["quotas"] = sorted(tree.quotas.items())
         tenants = tree.tenants.by_name.values() if tree.tenants else ()
@@ -125,12 +146,39 @@ def _state(tree):
     return state
 
 
-def main(logs_path, way_name):
+def _local_state(tree, zxid, stored):
+    """The history after `zxid`, what a checkpoint holds (kept in `stored`), the order of children, and metrics."""
+    history, after = tree.history, max(zxid, tree.history.oldest)
+    changes = history.changes(after, tree.zxid, 1 << 30) if after < tree.zxid else []
+    state = {
+        "history": [(each[0], int(each.kind), *each[2:-1], _plain(each.acl)) for each in changes],
+        "time": tree.time_ms,
+        "last change of an ACL": history.last_acl_revision,
+        "order of children": sorted((path, list(paths)) for path, paths in tree.children.items()),
+        "bytes since the checkpoint": tree.dirty_bytes,
+        "refusals": (tree.keyspace_refusals, sorted((+tree.refusals).items()), sorted((+tree.quota_refusals).items())),
+    }
+    if tree.tenants:
+        tenants = sorted((each.name, each.quota_refusals, each.secrets_found) for each in tree.tenants.by_name.values())
+        state["refusals of tenants"] = tenants, list(map(tuple, tree.tenants.findings))
+    for table, changed in tree.take_changes().items():
+        if table in (*tables.COMPARED, tables.META):
+            changed = stored[table] = {
+                key: value for key, value in (stored[table] | changed).items() if value is not None
+            }
+        state[f"stored {table.decode()}"] = sorted((key, value and bytes(value)) for key, value in changed.items())
+    return state
+
+
+def main(logs_path, way_name, *shown):
     (way,) = (way for way in WAYS if way.name == way_name)
     traces = {}
-    for seed, log in pickle.loads(Path(logs_path).read_bytes()).items():
+    for name, log in pickle.loads(Path(logs_path).read_bytes()).items():
+        parts = traces[name] = defaultdict(dict)
         with tempfile.TemporaryDirectory() as folder, closing(Checkpoint(folder, loose_tables=LOOSE_TABLES)) as store:
-            traces[seed] = trace(log, way, store)
+            for part, index, value in trace(log, way, store):
+                is_shown = (part, str(index)) == shown
+                parts[part][index] = ascii(value) if is_shown else hashlib.sha1(ascii(value).encode()).hexdigest()[:12]
     print(json.dumps(traces))
 
 

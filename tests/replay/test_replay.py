@@ -4,8 +4,9 @@ from collections import Counter
 
 import pytest
 
-from tests.replay.compare import LOG_LENGTH, differences
+from tests.replay.compare import LOG_LENGTH, WRITES_LENGTH, differences, other_ways
 from tests.replay.generator import Generator
+from tests.replay.writes import WriteGenerator
 from znoded.jute.ops import Op
 from znoded.tree.migration.commands import BARRIER, NOTE
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
@@ -23,7 +24,9 @@ def generators():
 
 
 def test_state_replies_and_events_depend_on_the_log_alone(generators):
-    assert differences({seed: generator.log for seed, generator in generators.items()}) == []
+    logs = {f"seed {seed}": generator.log for seed, generator in generators.items()}
+    logs["writes of seed 15"] = WriteGenerator(15).generate(WRITES_LENGTH)
+    assert differences(logs, other_ways()) == []
 
 
 def test_every_kind_of_command_is_in_the_logs_and_takes_effect(generators):
