@@ -9,12 +9,6 @@ MUTANTS = [
     Mutant(
         "session-repeat-applies", "tree.py", "sequence != session.sequence + 1:", "sequence > session.sequence + 1:"
     ),
-    Mutant(
-        "session-gap-applies-on-the-fast-path",
-        "batch.py",
-        "sequence == session.sequence + 1",
-        "sequence > session.sequence",
-    ),
     Mutant("receipt-outlives-its-session", "migration/pieces.py", "tree.receipts.pop(session_id, None)", "pass"),
 ]
 
@@ -23,6 +17,6 @@ DEPENDENCES = [
     Mutant("expiry-in-set-order", "sessions.py", "sorted(session.ephemerals or ())", "list(session.ephemerals or ())"),
     Mutant("lock-delay-in-set-order", "lock_delay.py", "origin, _ = min(numbered)", "origin, _ = numbered[0]"),
     Mutant("options-are-local", "term.py", "tree.options = options", "pass"),
-    Mutant("counter-is-not-stored", "plain_create.py", "dirty.created[parent] = _pack_int(created + 1)", "pass"),
+    Mutant("counter-is-not-stored", "tree.py", "self.dirty.created[path] = count, INT.pack(count)", "_ = count, None"),
     Mutant("late-session-owns-nothing", "migration/txns.py", "if owner == session_id]", "if False]"),
 ]

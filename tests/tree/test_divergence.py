@@ -21,7 +21,7 @@ from znoded.tree.tree import Tree
 ALARM = Alarm(b"member 2", 7, 1000)
 #: Attributes of a tree that are computed from compared ones when a checkpoint is loaded.
 DERIVED = {"children", "children_bytes", "quotas", "kept", "keyspace_bytes", "base"}
-DERIVED |= {"overhead_bytes", "memory_limit_bytes", "quota_paths", "indexes", "shared_acls"}
+DERIVED |= {"overhead_bytes", "memory_limit_bytes", "quota_paths", "indexes", "shared_acls", "child_lists"}
 #: Those that may differ between members, or last for one command.
 LOCAL = {
     "pulse",

@@ -92,9 +92,9 @@ def test_an_acl_is_held_only_while_a_znode_has_it() -> None:
     tree = Tree()
     first, second = ((Acl(1, b"digest", b"u:" + b"h" * 2000),) for _ in range(2))
     tree.replace_acl(b"/", first)
-    assert tree.stored_acl(second) is first
+    assert tree.shared_acls.stored(second) is first
     tree.replace_acl(b"/", None)
-    assert tree.stored_acl(second) is second
+    assert tree.shared_acls.stored(second) is second
 
 
 @pytest.mark.parametrize("tail", [b'"', b",", b"\\"])

@@ -60,17 +60,20 @@ def test_above_a_lowered_limit_a_multi_may_use_what_it_frees():
 
 
 @pytest.mark.parametrize("room_bytes", [481, 482, 485, 486, 487, 585, 586, 1382, 1383, 1384, 1482, 1483])
-def test_the_fast_paths_refuse_the_same_writes(room_bytes):
-    house = at_level()
-    client = house.session()
+def test_a_write_is_refused_exactly_if_it_would_pass_the_limit(room_bytes):
+    house, free = at_level(), at_level()
+    client, unlimited = house.session(), free.session()
     leave_room(house, room_bytes)
-    client.create(b"/parent")
-    client.create(b"/parent/a")
-    client.set(b"/parent", bytes(100))
-    tree = Tree()
-    list(tree.apply_batch(1, house.log))
-    assert (tree.nodes, tree.overhead_bytes) == (house.tree.nodes, house.tree.overhead_bytes)
-    assert memory.estimate(tree) <= tree.memory_limit_bytes
+    for write in (
+        lambda c: c.create(b"/parent"),
+        lambda c: c.create(b"/parent/a"),
+        lambda c: c.set(b"/parent", bytes(100)),
+    ):
+        write(unlimited)
+        fits = memory.estimate(free.tree) <= house.tree.memory_limit_bytes
+        assert (write(client) != FULL) == fits
+        if not fits:
+            break
 
 
 def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():

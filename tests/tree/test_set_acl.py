@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tests.tree.world import OPEN, Client, World, world
+from tests.tree.world import OPEN, Client, World, only, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, SetAclRequest
+from znoded.tree import shared_acls
 
 
 def test_only_the_aversion_moves_and_nothing_fires(house: World, client: Client) -> None:
@@ -74,3 +77,23 @@ def test_many_different_acls_are_stored(house: World, client: Client, count: int
     for perms in range(count):
         client.set_acl(b"/a", (Acl(Perm.ADMIN | perms << 5, b"world", b"anyone"),))
     assert house.acl(b"/a")[0].perms == Perm.ADMIN | (count - 1) << 5
+
+
+def test_the_same_request_follows_its_sender_and_the_options(house: World) -> None:
+    ann, bob = (house.session(n + 1, (b"digest", name + b":hash")) for n, name in enumerate((b"ann", b"bob")))
+    mine, named = only(b"auth", b""), only(b"sasl", b"carl")
+    for client, path in (ann, b"/ann"), (bob, b"/bob"):
+        client.create(path, acl=mine)
+        assert house.acl(path) == only(b"digest", path[1:] + b":hash")
+    assert house.session(3).create(b"/nobody", acl=mine) == ErrorCode.INVALID_ACL
+    for term, sasl_ids in enumerate((False, True, False), 2):
+        house.begin_term(term, options=replace(house.tree.options, sasl_ids=sasl_ids))
+        ann.create(b"/other%d" % term, acl=mine)
+        assert ann.create(b"/%d" % term, acl=named) == (b"/%d" % term if sasl_ids else ErrorCode.INVALID_ACL)
+
+
+def test_requested_acls_are_remembered_within_a_bound(house: World, client: Client) -> None:
+    client.create(b"/a")
+    for number in range(40):
+        client.set_acl(b"/a", (*OPEN, *only(b"digest", b"%d:%s" % (number, b"h" * 20_000))))
+    assert 0 < len(house.tree.shared_acls._requested) * 2 * 20_000 < 2 * shared_acls.MAX_REQUESTED_BYTES

@@ -94,6 +94,14 @@ def test_paths_of_one_scope_get_the_same_verdicts(house):
         assert len({(tenants.scope(path), tenants.allows(1, path, identities)) for path in paths}) == len(scopes)
 
 
+def test_no_role_counts_in_a_hidden_tenant(house):
+    onboard(house, roles={"reader": ["sasl:ann"]})
+    tenants, ann = house.tree.tenants, ((b"sasl", b"ann"),)
+    assert tenants.grants(tenants.by_name[b"t"], 1, b"/t/a", ann)
+    tenants.hidden.add(b"t")
+    assert not tenants.grants(tenants.by_name[b"t"], 1, b"/t/a", ann)
+
+
 SMALL_WAYS = {
     "short names": lambda root, name: root.create(b"/t/" + name),
     "distinct ACLs": lambda root, name: root.create(b"/t/" + name, acl=many_entries(name, 5)),

@@ -16,7 +16,7 @@ from znoded.jute.txns import Change, Check, Create, CreateSession, Delete, SetAc
 from znoded.server.state import tree_options
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import OPEN_ACL, Acls, fix_acl
-from znoded.tree.paths import check_name, name_bytes, parent_of
+from znoded.tree.paths import check_name, names_bytes, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import is_policy_path
@@ -81,7 +81,7 @@ class Rules:
         yield from self._acl(create.acl)
         if not check_name(path.rpartition(b"/")[2]):
             yield "name"
-        if tree.children_bytes.get(parent, 0) + name_bytes(path, parent) > self._options.children_bytes:
+        if tree.children_bytes.get(parent, 0) + names_bytes(parent, (path,)) > self._options.children_bytes:
             yield "children_bytes"
         yield from self._growth(tree, path, data, 1, len(data), _acl_bytes(create.acl))
 

@@ -80,7 +80,7 @@ class LongAcl(tuple[Acl, ...]):
 
 
 class _Rights:
-    """What an ACL grants, by identity. It has to agree with `_matches`."""
+    """What an ACL grants, by identity. It has to agree with `allowed`."""
 
     __slots__ = ("_by_id", "_by_network", "_of_sasl_super", "_of_world")
 
@@ -139,19 +139,18 @@ def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> b
     """Whether one of `identities` has one of the rights `perms` by `acl` (None: the open one)."""
     if acl is None:
         return True
-    if SUPER in identities:
-        return True
     if type(acl) is LongAcl:
-        return bool(acl.rights.of(identities) & perms)
+        return SUPER in identities or bool(acl.rights.of(identities) & perms)
     for entry_perms, scheme, acl_id in acl:
-        if entry_perms & perms and (scheme == b"world" or _matches(scheme, acl_id, identities)):
+        if entry_perms & perms and (
+            (scheme, acl_id) in identities or scheme == b"world" or _includes(scheme, acl_id, identities)
+        ):
             return True
-    return False
+    return SUPER in identities
 
 
-def _matches(scheme: bytes | None, acl_id: bytes | None, identities: Collection[Identity]) -> bool:
-    if (scheme, acl_id) in identities:
-        return True
+def _includes(scheme: bytes | None, acl_id: bytes | None, identities: Collection[Identity]) -> bool:
+    """Whether an entry stands for one of `identities` without naming it."""
     if scheme == b"ip":
         for identity_scheme, address in identities:
             if identity_scheme == scheme and _address_matches(address, acl_id or b""):
@@ -272,4 +271,9 @@ def shown_user(digest_text: bytes) -> bytes:
 
 def size_bytes(acl: Acls) -> int:
     """About what it takes to keep an ACL."""
-    return acl.size_bytes if type(acl) is LongAcl else sum(len(entry.id or b"") + 32 for entry in acl)
+    if type(acl) is LongAcl:
+        return acl.size_bytes
+    total_bytes = 0
+    for _, _, acl_id in acl:
+        total_bytes += len(acl_id or b"") + 32
+    return total_bytes

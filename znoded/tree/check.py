@@ -16,10 +16,11 @@ if TYPE_CHECKING:
 
 def check(tree: Tree, identities: bytes, path: bytes, version: int) -> None:
     """Refuse unless the znode is there and its version is `version` or that is -1."""
-    tree.require_role(READ, path, identities)
+    if tree.tenants is not None:
+        tree.require_role(READ, path, identities)
     node = tree.nodes.get(path)
     if node is None:
         raise Refused(ErrorCode.NO_NODE if check_path(path) else ErrorCode.BAD_ARGUMENTS)
     tree.require(READ, path, identities)
-    if version not in (-1, version_of(node)):
+    if version != -1 and version != version_of(node):
         raise Refused(ErrorCode.BAD_VERSION)

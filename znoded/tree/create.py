@@ -2,34 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, EventType
-from znoded.jute.primitives import JuteError, Reader, encode_ustring
-from znoded.jute.records import Acl
+from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.jute.stat import STAT
 from znoded.tree import keyspace, memory, quota
-from znoded.tree.acl import CREATE, OPEN_ACL_RECORD, Acls
+from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
-from znoded.tree.paths import NUL, check_name
+from znoded.tree.paths import NUL, check_name, is_plain_name
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import ends_of_path_and_data, int_at, is_null
+from znoded.tree.request_fields import create_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
-from znoded.tree.znode import (
-    NO_OWNER,
-    NO_OWNER_BYTES,
-    OWNER_SLICE,
-    STAT_BYTES,
-    new_stat,
-    next_count,
-    with_child_created,
-)
+from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, INT32_MAX, NO_OWNER, STAT_BYTES, next_count
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
-    from znoded.tree.tree import Tree
+    from znoded.tree.tree import ClientOp, Tree
 
 #: The longest life of a TTL node, in ms: 40 bits, about 34.8 years.
 MAX_TTL_MS = (1 << 40) - 1
@@ -46,66 +38,46 @@ _SEQUENTIAL = frozenset(
 )
 _WITH_TTL = frozenset((int(CreateFlags.PERSISTENT_WITH_TTL), _TTL_SEQUENTIAL))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
+_MOST_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
+_pack_int, _pack_stat = INT.pack, STAT.pack
+_unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
-class Wanted(NamedTuple):
-    """What a create asks for. `data` is an encoded buffer; `acl` None is the open one."""
+def _create_op(*, with_stat: bool = True, is_container: bool = False, with_ttl: bool = False) -> ClientOp:
+    """One of the four ops. The reply is the path, and perhaps the Stat."""
 
-    path: bytes | None
-    data: bytes
-    acl: Acls | None
-    flags: int
-    is_container: bool = False
-    ttl_ms: int | None = None
+    def create(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+        path, data, acl, flags, end = create_fields(record, 0)
+        ttl_ms = Reader(record, end).long() if with_ttl else None
+        acl = None if acl is OPEN_ACL else acl or ()
+        path, stat = create_node(tree, session, identities, path, data, acl, flags, is_container, ttl_ms)
+        return _pack_int(len(path)) + path + stat if with_stat else _pack_int(len(path)) + path
 
-
-def create(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op create: the reply is the path."""
-    wanted, _ = _decode(record)
-    path, _ = create_node(tree, time_ms, session, identities, wanted)
-    return encode_ustring(path)
+    return create
 
 
-def create2(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op create2: the reply is the path and the Stat."""
-    wanted, _ = _decode(record)
-    path, stat = create_node(tree, time_ms, session, identities, wanted)
-    return encode_ustring(path) + stat
+create = _create_op(with_stat=False)
+create2 = _create_op()
+#: The op makes the container, and the flags are only looked at for a sequence number.
+create_container = _create_op(is_container=True)
+create_ttl = _create_op(with_ttl=True)
 
 
-def create_container(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op createContainer: the op makes the container, and the flags are only looked at for a sequence number."""
-    wanted, _ = _decode(record)
-    path, stat = create_node(tree, time_ms, session, identities, wanted._replace(is_container=True))
-    return encode_ustring(path) + stat
+def create_node(
+    tree: Tree,
+    session: Session,
+    identities: bytes,
+    path: bytes | None,
+    data: bytes,
+    acl: Acls | None,
+    flags: int,
+    is_container: bool = False,
+    ttl_ms: int | None = None,
+) -> tuple[bytes, bytes]:
+    """Create a znode: the path it got, and its Stat. Raises Refused, in the order of protocol facts 3, or JuteError.
 
-
-def create_ttl(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op createTTL."""
-    wanted, end = _decode(record)
-    ttl_ms = Reader(record, end).long()
-    path, stat = create_node(tree, time_ms, session, identities, wanted._replace(ttl_ms=ttl_ms))
-    return encode_ustring(path) + stat
-
-
-def _decode(record: bytes) -> tuple[Wanted, int]:
-    """A CreateRequest, and where it ends. Raises JuteError."""
-    path_end, data_end = ends_of_path_and_data(record)
-    acl: Acls | None = None
-    if record.startswith(OPEN_ACL_RECORD, data_end):
-        acl_end = data_end + len(OPEN_ACL_RECORD)
-    else:
-        reader = Reader(record, data_end)
-        acl = tuple(reader.vector(Acl.decode, least_item_bytes=12) or ())
-        acl_end = reader.position
-    flags = int_at(record, acl_end)
-    path = None if is_null(record, 0) else record[4:path_end]
-    return Wanted(path, record[path_end:data_end], acl, flags), acl_end + 4
-
-
-def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, wanted: Wanted) -> tuple[bytes, bytes]:
-    """Create a znode: the path it got, and its Stat. Raises Refused, in the order of protocol facts 3, or JuteError."""
-    path, data, wanted_acl, flags, is_container, ttl_ms = wanted
+    `data` is an encoded buffer; `acl` None is the open one.
+    """
     if flags not in _PLAIN_FLAGS or ttl_ms is not None:
         _check_ttl(tree, flags, ttl_ms)
     if path is None:
@@ -113,52 +85,63 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
     slash = path.rfind(b"/")
     if slash < 0 or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    acl = None
-    if wanted_acl is not None:
-        acl = tree.requested_acl(wanted_acl, identities)
-    parent = path[:slash] or b"/"
+    if acl is not None:
+        acl = tree.requested_acl(acl, identities)
+    nodes, parent = tree.nodes, path[:slash] or b"/"
     created = tree.created.get(parent, 0)
     if flags in _SEQUENTIAL:
         path = numbered(path, created)
     concerns_tenants = tree.tenants is not None or ROOT <= path < BEHIND_ROOT
     if concerns_tenants:
         tree.require_role(CREATE, path, identities)
-    parent_node = tree.nodes.get(parent)
+    parent_node = nodes.get(parent)
     if parent_node is None:
         raise Refused(ErrorCode.NO_NODE)
-    tree.require(CREATE, parent, identities)
-    if path in tree.nodes:
+    parent_acl = tree.acls.get(parent)
+    if parent_acl is not None:
+        tree.require(CREATE, parent, identities)
+    if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
     is_below_root_twice = slash == 1  # as //a, whose parent would be / all the same
-    if is_below_root_twice or not check_name(path[slash + 1 :]):
+    if is_below_root_twice or not (is_plain_name(path, slash + 1) or check_name(path[slash + 1 :])):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    if parent_node[OWNER_SLICE] != NO_OWNER_BYTES:
+    parent_end = parent_node[PARENT_END]
+    cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
+    if parent_owner:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
-    if tree.children_bytes.get(parent, 0) + len(path) - slash - 1 > tree.options.children_bytes:
+    path_bytes, data_bytes = len(path), len(data) - 4
+    if tree.children_bytes.get(parent, 0) + path_bytes - slash - 1 > tree.options.children_bytes:
         tree.refusals["children_bytes"] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
-    data_bytes = len(data) - 4
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
-    added_bytes, acl_bytes = len(path) + len(data) + STAT_BYTES, keyspace.acl_bytes(acl)
-    overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(tree, path, acl)
-    if not keyspace.fits(tree, added_bytes + acl_bytes, overhead_bytes):  # which is faster
+    added_bytes = path_bytes + data_bytes + 4 + STAT_BYTES
+    total_bytes = tree.keyspace_bytes + added_bytes
+    if (
+        acl is not None
+        or concerns_tenants
+        or total_bytes > tree.keyspace_limit_bytes
+        or total_bytes + tree.overhead_bytes + _MOST_OVERHEAD_BYTES + 2 * path_bytes > tree.memory_limit_bytes
+    ):
+        acl_bytes = keyspace.acl_bytes(acl)
+        overhead_bytes = memory.link_overhead(tree, path, parent) + memory.acl_overhead(tree, path, acl)
         keyspace.check(tree, added_bytes + acl_bytes, overhead_bytes)
-    if concerns_tenants:
-        tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes, overhead_bytes)
-        tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
+        if concerns_tenants:
+            tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes, overhead_bytes)
+            tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
 
-    zxid = tree.zxid
+    zxid, time_ms, dirty, undo = tree.zxid, tree.time_ms, tree.dirty, tree.undo
+    if undo is not None:
+        undo.nodes.setdefault(path, None)
+        undo.nodes.setdefault(parent, parent_node)
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
-    stat = new_stat(zxid, time_ms, owner, data_bytes)
-    if tree.undo is not None:
-        tree.undo.remember(tree, path)
-        tree.undo.remember(tree, parent)
-    dirty = tree.dirty
-    tree.nodes[path] = dirty.nodes[path] = node = data + stat
-    tree.nodes[parent] = dirty.nodes[parent] = with_child_created(parent_node, zxid)
-    tree.keyspace_bytes += added_bytes
-    tree.replace_created(parent, next_count(created))
+    stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
+    nodes[path] = dirty.nodes[path] = node = data + stat
+    cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
+    new_end = _pack_child_fields(cversion, aversion, NO_OWNER, parent_bytes, siblings + 1, zxid)
+    nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
+    tree.keyspace_bytes = total_bytes
+    tree.replace_created(parent, created + 1 if created != INT32_MAX else next_count(created))
     tree.link(path, parent, owner)
     if tree.indexes.credit:
         tree.indexes.changed(path, 1, data_bytes)
@@ -166,9 +149,8 @@ def create_node(tree: Tree, time_ms: int, session: Session, identities: bytes, w
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
         tree.replace_kind(path, CONTAINER if ttl_ms is None else ttl_ms)
-    tree.history.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_node[PARENT_END]))
-    tree.events.append((_NODE_CREATED, path, acl))
-    tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
+    tree.history.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end))
+    tree.events += (_NODE_CREATED, path, acl), (_CHILDREN_CHANGED, parent, parent_acl)
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
     if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:

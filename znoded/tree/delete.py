@@ -12,8 +12,20 @@ from znoded.tree.acl import DELETE
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, parent_of
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import end_of_buffer, int_at, is_null
-from znoded.tree.znode import data_bytes_of, owner_of, version_of, with_child_deleted
+from znoded.tree.request_fields import path_and_version
+from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
+from znoded.tree.znode import (
+    BEFORE_CHILD_FIELDS,
+    CHILD_FIELDS,
+    INT32_MAX,
+    NO_OWNER,
+    NO_OWNER_BYTES,
+    OWNER_SLICE,
+    data_bytes_of,
+    next_count,
+    owner_of,
+    version_of,
+)
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -23,15 +35,15 @@ if TYPE_CHECKING:
 RESERVED = frozenset((b"/", b"/zookeeper", b"/zookeeper/quota", b"/zookeeper/config"))
 
 _NODE_DELETED, _CHILDREN_CHANGED = int(EventType.NODE_DELETED), int(EventType.NODE_CHILDREN_CHANGED)
+_unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
 def delete(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
     """op delete."""
-    path_end = end_of_buffer(record, 0)
-    version = int_at(record, path_end)
-    if is_null(record, 0):
+    path, version, _ = path_and_version(record, 0)
+    if path is None:
         raise JuteError("delete of a null path")
-    delete_node(tree, identities, record[4:path_end], version)
+    delete_node(tree, identities, path, version)
     return b""
 
 
@@ -40,15 +52,17 @@ def delete_node(tree: Tree, identities: bytes, path: bytes, version: int) -> Non
     slash = path.rfind(b"/")
     if slash < 0 or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    tree.require_role(DELETE, path, identities)
+    if tree.tenants is not None or tree.moves.frozen or ROOT <= path < BEHIND_ROOT:
+        tree.require_role(DELETE, path, identities)
     parent = path[:slash] or b"/"
     if parent not in tree.nodes:
         raise Refused(ErrorCode.NO_NODE)
-    tree.require(DELETE, parent, identities)
+    if parent in tree.acls:
+        tree.require(DELETE, parent, identities)
     node = tree.nodes.get(path)
     if node is None:
         raise Refused(ErrorCode.NO_NODE)
-    if version not in (-1, version_of(node)):
+    if version != -1 and version != version_of(node):
         raise Refused(ErrorCode.BAD_VERSION)
     if path in tree.children:
         raise Refused(ErrorCode.NOT_EMPTY)
@@ -57,30 +71,30 @@ def delete_node(tree: Tree, identities: bytes, path: bytes, version: int) -> Non
 
 def remove_node(tree: Tree, path: bytes) -> None:
     """Take a childless znode out of the tree, whoever asks for it: a client, the end of its session, a sweep."""
-    zxid = tree.zxid
-    dirty = tree.dirty
     parent = parent_of(path)
-    if tree.undo is not None:
-        tree.undo.remember(tree, path)
-        tree.undo.remember(tree, parent)
-    node = tree.nodes.pop(path)
-    acl = tree.acls.get(path)
+    zxid, nodes, dirty, undo = tree.zxid, tree.nodes, tree.dirty, tree.undo
+    node, parent_node, acl = nodes.pop(path), nodes[parent], tree.acls.get(path)
+    if undo is not None:
+        undo.nodes.setdefault(path, node)
+        undo.nodes.setdefault(parent, parent_node)
     tree.keyspace_bytes -= len(path) + len(node)
     dirty.nodes[path] = None
     if tree.indexes.credit:
         tree.indexes.changed(path, -1, -data_bytes_of(node))
-    parent_node = tree.nodes[parent]
-    tree.nodes[parent] = dirty.nodes[parent] = with_child_deleted(parent_node, zxid)
-    tree.unlink(path, parent, owner_of(node))
+    parent_end = parent_node[PARENT_END]
+    cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
+    cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
+    new_end = _pack_child_fields(cversion, aversion, parent_owner, parent_bytes, siblings - 1, zxid)
+    nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
+    tree.unlink(path, parent, NO_OWNER if node[OWNER_SLICE] == NO_OWNER_BYTES else owner_of(node))
     if acl is not None:
         tree.replace_acl(path, None)
     if path in tree.created:
         tree.replace_created(path, None)
     if path in tree.kinds:
         tree.replace_kind(path, None)
-    tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_node[PARENT_END]))
-    tree.events.append((_NODE_DELETED, path, acl))
-    tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
+    tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end))
+    tree.events += (_NODE_DELETED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent))
     if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
         quota.limits_changed(tree, path)
     if tree.quotas:

@@ -32,25 +32,16 @@ def measure(tree: Tree) -> int:
     return sum(map(len, tree.nodes)) + sum(map(len, tree.nodes.values())) + sum(map(size_bytes, tree.acls.values()))
 
 
-def fits(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> bool:
-    """Whether the tree is within both limits after this growth."""
-    total_bytes = tree.keyspace_bytes + added_bytes
-    return (
-        total_bytes <= tree.keyspace_limit_bytes
-        and total_bytes + tree.overhead_bytes + added_overhead_bytes <= tree.memory_limit_bytes
-    )
-
-
 def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
     """Refuse growth past a limit. A multi may always use the space that its earlier operations freed."""
-    total_bytes = tree.keyspace_bytes + added_bytes
-    before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes
-    if added_bytes > 0 and total_bytes > max(tree.keyspace_limit_bytes, before_bytes):
+    undo, total_bytes = tree.undo, tree.keyspace_bytes + added_bytes
+    is_freed = undo is not None and total_bytes <= undo.keyspace_bytes
+    if added_bytes > 0 and total_bytes > tree.keyspace_limit_bytes and not is_freed:
         tree.keyspace_refusals += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
     added_bytes += added_overhead_bytes
-    total_bytes = memory.estimate(tree) + added_bytes
-    is_freed = tree.undo is not None and total_bytes <= tree.undo.keyspace_bytes + tree.undo.overhead_bytes
+    total_bytes += tree.overhead_bytes + added_overhead_bytes
+    is_freed = undo is not None and total_bytes <= undo.keyspace_bytes + undo.overhead_bytes
     if added_bytes > 0 and total_bytes > tree.memory_limit_bytes and not is_freed:
         tree.refusals["memory_bytes"] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)

@@ -8,92 +8,62 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.fields import Record
-from znoded.jute.multi import MULTI_END, MULTI_HEADER, MultiRequest
+from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
-from znoded.jute.primitives import JuteError, Reader, encode_buffer, encode_int, encode_ustring
-from znoded.jute.records import (
-    CheckRequest,
-    CreateRequest,
-    CreateTtlRequest,
-    DeleteRequest,
-    SetDataRequest,
-)
+from znoded.jute.primitives import encode_int
 from znoded.tree.check import check
-from znoded.tree.create import Wanted, create_node
+from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.refusal import Refused
-from znoded.tree.set_data import set_data
+from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, multi_ops
+from znoded.tree.set_data import set_node
 from znoded.tree.undo import Undo
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
+_CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
+_CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
+    MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (Op.CREATE, Op.CREATE2, DELETE, SET_DATA, CHECK)
+)
+
 
 def multi(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
     """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
-    operations = MultiRequest.decode(Reader(record)).ops
-    if any(_has_null(request) for _, request in operations):
-        raise JuteError("a multi with a null path or ACL")
+    operations = multi_ops(record)
     results: list[bytes] = []
     try:
         with Undo(tree):
-            for op, request in operations:
+            for op, fields, ttl_ms in operations:
                 tree.pulse()
-                results.append(_carry_out(tree, time_ms, session, identities, op, request))
+                if op == DELETE:
+                    delete_node(tree, identities, fields[0], fields[1])
+                    results.append(_DELETED)
+                elif op == SET_DATA:
+                    results.append(_SET + set_node(tree, identities, fields[0], fields[1], fields[2]))
+                elif op == CHECK:
+                    check(tree, identities, fields[0], fields[1])
+                    results.append(_CHECKED)
+                else:
+                    path, data, acl, flags, _ = fields
+                    # In a multi the flags say more than the op.
+                    if flags == _CONTAINER_FLAGS:
+                        op, ttl_ms = _CREATE_CONTAINER, None
+                    elif op == CREATE_TTL and flags < _CONTAINER_FLAGS:
+                        op, ttl_ms = _CREATE, None
+                    is_container = op == _CREATE_CONTAINER
+                    path, stat = create_node(
+                        tree, session, identities, path, data, acl or (), flags, is_container, ttl_ms
+                    )
+                    made = encode_int(len(path)) + path
+                    results.append(_CREATED + made if op == _CREATE else _CREATED_WITH_STAT + made + stat)
     except Refused as refused:
         results = _all_refused(len(operations), len(results), refused.err)
-    return b"".join([*results, MULTI_END])
-
-
-def _has_null(request: Record) -> bool:
-    """Whether ZooKeeper makes no sense of this operation, so of the whole multi. createTTL may have a null ACL."""
-    match request:
-        case CreateRequest(None) | CreateRequest(acl=None) | CreateTtlRequest(None):
-            return True
-        case DeleteRequest(None) | SetDataRequest(None) | CheckRequest(None):
-            return True
-        case _:
-            return False
+    results.append(MULTI_END)
+    return b"".join(results)
 
 
 def _all_refused(count: int, failed: int, err: ErrorCode) -> list[bytes]:
     runs = ((ErrorCode.OK, failed), (err, 1), (ErrorCode.RUNTIME_INCONSISTENCY, count - failed - 1))
     return [(MULTI_HEADER.pack(Op.ERROR, False, error) + encode_int(error)) * length for error, length in runs]
-
-
-def _carry_out(tree: Tree, time_ms: int, session: Session, identities: bytes, op: Op, request: Record) -> bytes:
-    """Carry out one operation: its result. Raises Refused or JuteError."""
-    body = b""
-    match request:
-        case SetDataRequest():
-            body = set_data(tree, time_ms, session, identities, request.encode())
-        case DeleteRequest(path, version):
-            delete_node(tree, identities, path or b"", version)
-        case CheckRequest(path, version):
-            check(tree, identities, path or b"", version)
-        case _:
-            assert isinstance(request, CreateRequest | CreateTtlRequest)  # decoding lets nothing else pass
-            op, wanted = _wanted(op, request)
-            made, stat = create_node(tree, time_ms, session, identities, wanted)
-            body = encode_ustring(made)
-            if op != Op.CREATE:
-                op = Op.CREATE2
-                body += stat
-    return MULTI_HEADER.pack(op, False, ErrorCode.OK) + body
-
-
-def _wanted(op: Op, request: CreateRequest | CreateTtlRequest) -> tuple[Op, Wanted]:
-    """The create that ZooKeeper makes of one in a multi: there the flags say more than the op."""
-    ttl_ms = None
-    if request.flags == CreateFlags.CONTAINER:
-        op = Op.CREATE_CONTAINER
-    elif isinstance(request, CreateTtlRequest):
-        if request.flags > CreateFlags.CONTAINER:
-            ttl_ms = request.ttl_ms
-        else:
-            op = Op.CREATE
-    data = encode_buffer(request.data)
-    is_container = op == Op.CREATE_CONTAINER
-    return op, Wanted(request.path, data, request.acl or (), request.flags, is_container, ttl_ms)

@@ -13,6 +13,8 @@ _PLAIN = re.compile(rb"[ -~]+")
 #: ZooKeeper judges UTF-16 units, so everything beyond the first plane is out with the surrogates; so are control
 #: characters, private use and the last sixteen.
 _FORBIDDEN = re.compile("[\0-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]")
+#: Of a path and a position in it: the rest is a valid name of the common kind, printable ASCII that starts with no dot.
+is_plain_name = re.compile(rb"[ -\-0-~][ -.0-~]*").fullmatch
 _EMPTY_OR_DOTS = re.compile(rb"/\.{0,2}(?:/|\Z)")
 
 
@@ -58,11 +60,6 @@ def nearest(path: bytes, nodes: Container[bytes]) -> bytes:
         else:
             high = middle
     return found
-
-
-def name_bytes(path: bytes, parent: bytes) -> int:
-    """The length of the last part of a path."""
-    return len(path) - len(parent) - 1 if parent != b"/" else len(path) - 1
 
 
 def names_bytes(parent: bytes, paths: Collection[bytes]) -> int:

@@ -51,13 +51,10 @@ class Usage(NamedTuple):
     data_bytes: int
 
 
-def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int, *, is_final: bool = True) -> None:
-    """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused.
-
-    A refusal is counted if it `is_final`: the fast path leaves a refused write to the general one.
-    """
+def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
+    """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused."""
     if tree.options.enforce_quota and (top := exceeded(tree, path, added_nodes, added_bytes)):
-        tree.quota_refusals[namespace_of(top)] += is_final
+        tree.quota_refusals[namespace_of(top)] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
 

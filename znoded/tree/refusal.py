@@ -6,8 +6,11 @@ from znoded.jute.errors import ErrorCode
 
 
 class Refused(Exception):
-    """The request is not carried out and changes nothing; `err` is the code for its reply."""
+    """`Refused(err)`: the request is not carried out and changes nothing."""
 
-    def __init__(self, err: ErrorCode) -> None:
-        super().__init__(err)
-        self.err = err
+    args: tuple[ErrorCode]
+
+    @property
+    def err(self) -> ErrorCode:
+        """The code for its reply."""
+        return self.args[0]

@@ -1,51 +1,134 @@
-"""Where the fields of a request record are, for ops that take them out of its bytes without decoding all of it."""
+"""The fields of write requests, taken straight from their bytes: records as objects would cost as much as the writes.
+
+Each function decodes what begins at `at`, and gives where it ends last. None stands for null. Data stays an encoded
+buffer, which is how a znode holds it. All raise JuteError, for the same bytes as the records of `jute` do.
+"""
 
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
+from typing import Any, TypeAlias
 
-from znoded.jute.primitives import INT, JuteError
+from znoded.jute.multi import MULTI_HEADER
+from znoded.jute.ops import CreateFlags, Op
+from znoded.jute.primitives import INT, NULL, JuteError, Reader
+from znoded.jute.records import ACL_VECTOR
+from znoded.tree.acl import OPEN_ACL, OPEN_ACL_RECORD, Acls
 
-_unpack_int = INT.unpack_from
+#: The op, what its function here gives, and the time to live of a createTTL.
+MultiOp: TypeAlias = tuple[int, tuple[Any, ...], int | None]
+
+DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
+_CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER)))
+_CONTAINER_FLAGS = int(CreateFlags.CONTAINER)
+_OPEN_ACL_BYTES = len(OPEN_ACL_RECORD)
+#: An application sends the same few ACLs with every create. Those up to this size are decoded once.
+_CACHED_ACL_BYTES = 512
+_unpack_int, _unpack_header = INT.unpack_from, MULTI_HEADER.unpack_from
+_unpack_two_ints = struct.Struct(">ii").unpack_from
+_HEADER_BYTES = MULTI_HEADER.size
 
 
-def ends_of_path_and_data(record: bytes) -> tuple[int, int]:
-    """Where the path that begins a record ends, and the data behind it, each null or not. Raises JuteError.
+def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
+    """A delete or a check."""
+    try:
+        (size,) = _unpack_int(record, at)
+        at += 4
+        if size < 0:
+            return _null(size), _unpack_int(record, at)[0], at + 4
+        end = at + size
+        return record[at:end], _unpack_int(record, end)[0], end + 4
+    except struct.error:
+        raise _truncated(record) from None
 
-    In one go, since every create comes by.
+
+def path_data_and_int(record: bytes, at: int) -> tuple[bytes | None, bytes, int, int]:
+    """A setData, where the int is the version; or the start of a create, where it is the length of the ACL."""
+    try:
+        (size,) = _unpack_int(record, at)
+        at += 4
+        if size < 0:
+            path, data_at = _null(size), at
+        else:
+            data_at = at + size
+            path = record[at:data_at]
+        (size,) = _unpack_int(record, data_at)
+        if size < 0:
+            _null(size)
+            return path, NULL, _unpack_int(record, data_at + 4)[0], data_at + 8
+        end = data_at + 4 + size
+        return path, record[data_at:end], _unpack_int(record, end)[0], end + 4
+    except struct.error:
+        raise _truncated(record) from None
+
+
+def create_fields(record: bytes, at: int) -> tuple[bytes | None, bytes, Acls | None, int, int]:
+    """A create: path, data, ACL and flags. An open ACL is the object `OPEN_ACL`."""
+    path, data, entries, end = path_data_and_int(record, at)
+    acl_at = end - 4
+    acl: Acls | None = OPEN_ACL
+    try:
+        if record.startswith(OPEN_ACL_RECORD, acl_at):
+            end = acl_at + _OPEN_ACL_BYTES
+        else:
+            for _ in range(entries):  # each has its rights, a scheme and an id
+                end += 8 + max(0, _unpack_two_ints(record, end)[1])
+                end += 4 + max(0, _unpack_int(record, end)[0])
+            acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
+        return path, data, acl, _unpack_int(record, end)[0], end + 4
+    except struct.error:
+        raise _truncated(record) from None
+
+
+def multi_ops(record: bytes) -> list[MultiOp]:
+    """The operations of a multi. As in ZooKeeper, a null path makes all of it malformed (protocol facts 8).
+
+    So does a create with a null ACL, or with flags that its op cannot have; a createTTL only fails for these.
     """
-    try:
-        (path_bytes,) = _unpack_int(record, 0)
-        path_end = 4 + path_bytes if path_bytes > 0 else 4
-        (data_bytes,) = _unpack_int(record, path_end)
-    except struct.error:
-        raise JuteError(f"no path and data in {len(record)} bytes") from None
-    data_end = path_end + 4 + data_bytes if data_bytes > 0 else path_end + 4
-    if path_bytes < -1 or data_bytes < -1 or data_end > len(record):
-        raise JuteError(f"no path of {path_bytes} and data of {data_bytes} bytes in {len(record)} bytes")
-    return path_end, data_end
+    ops: list[MultiOp] = []
+    fields: tuple[Any, ...]
+    at = 0
+    while True:
+        try:
+            op, is_done, _ = _unpack_header(record, at)
+        except struct.error:
+            raise _truncated(record) from None
+        if is_done:
+            return ops
+        at += _HEADER_BYTES
+        ttl_ms = None
+        if op in _CREATES_WITHOUT_TTL:
+            path, _, acl, flags, at = fields = create_fields(record, at)
+            if acl is None or not 0 <= flags <= _CONTAINER_FLAGS:
+                raise JuteError(f"a create with a null ACL or flags {flags} in a multi")
+        elif op in (DELETE, CHECK):
+            path, _, at = fields = path_and_version(record, at)
+        elif op == SET_DATA:
+            path, _, _, at = fields = path_data_and_int(record, at)
+        elif op == CREATE_TTL:
+            path, _, _, _, at = fields = create_fields(record, at)
+            ttl_ms = Reader(record, at).long()
+            at += 8
+        else:
+            raise JuteError(f"op {op} in a multi")
+        if path is None:
+            raise JuteError("a null path in a multi")
+        ops.append((op, fields, ttl_ms))
 
 
-def end_of_buffer(record: bytes, position: int) -> int:
-    """Where the buffer or string at `position` ends, null or not. Raises JuteError if that is beyond `record`."""
-    size_bytes = int_at(record, position)
-    end: int = position + 4 + size_bytes
-    if size_bytes >= 0 and end <= len(record):
-        return end
-    if size_bytes == -1:
-        return position + 4
-    raise JuteError(f"no buffer of {size_bytes} bytes at byte {position} of {len(record)}")
+def _acl(encoded: bytes) -> Acls | None:
+    return ACL_VECTOR.read(Reader(encoded))
 
 
-def int_at(record: bytes, position: int) -> int:
-    """The int at `position`. Raises JuteError."""
-    try:
-        value: int = _unpack_int(record, position)[0]
-    except struct.error:
-        raise JuteError(f"no int at byte {position} of {len(record)}") from None
-    return value
+_cached_acl = lru_cache(256)(_acl)
 
 
-def is_null(record: bytes, position: int) -> bool:
-    """Whether the buffer or string at `position`, whose length is valid, is null, and not just empty."""
-    return record[position] == 0xFF
+def _null(size: int) -> bytes | None:
+    if size != -1:
+        raise JuteError(f"a length of {size}: only -1 (null) may be negative")
+    return None
+
+
+def _truncated(record: bytes) -> JuteError:
+    return JuteError(f"a request that does not end within its {len(record)} bytes")

@@ -10,50 +10,70 @@ from znoded.tree.acl import WRITE
 from znoded.tree.history.block import DATA_CHANGED
 from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import ends_of_path_and_data, int_at
+from znoded.tree.request_fields import path_data_and_int
 from znoded.tree.tenants import writes as tenant_writes
-from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
-from znoded.tree.znode import owner_of, stat_of, version_of, with_data
+from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
+from znoded.tree.znode import DATA_FIELDS, INT32_MAX, KEPT_WITH_DATA, STAT_BYTES, next_version, owner_of
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
+_unpack_kept, _pack_stat = KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
+_STAT_AT = -STAT_BYTES
+#: The quotas, and behind them the tenants' policies, sort from here on.
+_FIRST_RESERVED = quota.ROOT_SLASH
+
 
 def set_data(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op setData: the reply is the Stat. A null path is a bad path here, like an empty one.
+    """op setData: the reply is the Stat. A null path is a bad path here, like an empty one."""
+    path, data, version, _ = path_data_and_int(record, 0)
+    return set_node(tree, identities, path or b"", data, version)
 
-    Raises Refused, in the order of protocol facts 3, or JuteError. `batch` has a fast path that has to do the same.
-    """
-    path_end, data_end = ends_of_path_and_data(record)
-    path, data, version = record[4:path_end], record[path_end:data_end], int_at(record, data_end)
-    concerns_tenants = tree.tenants is not None or ROOT <= path < BEHIND_ROOT
+
+def set_node(tree: Tree, identities: bytes, path: bytes, data: bytes, wanted_version: int) -> bytes:
+    """Give a znode `data`, an encoded buffer: its new Stat. Raises Refused, in the order of protocol facts 3."""
+    is_reserved = _FIRST_RESERVED <= path < BEHIND_ROOT
+    concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
         tree.require_role(WRITE, path, identities)
     before = tree.nodes.get(path)
     if before is None:
         raise Refused(ErrorCode.NO_NODE if check_path(path) else ErrorCode.BAD_ARGUMENTS)
-    tree.require(WRITE, path, identities)
-    node = with_data(before, data, tree.zxid, time_ms)
-    added_bytes = len(node) - len(before)
-    if tree.quotas:
+    acl = tree.acls.get(path)
+    if acl is not None:
+        tree.require(WRITE, path, identities)
+    data_bytes = len(data) - 4
+    added_bytes = data_bytes + 4 + STAT_BYTES - len(before)
+    if added_bytes > 0 and tree.quotas:
         quota.check(tree, path, 0, added_bytes)
-    if version != -1 and version != version_of(before):
+    czxid, ctime, version, middle, tail = _unpack_kept(before, _STAT_AT)
+    if wanted_version != -1 and wanted_version != version:
         raise Refused(ErrorCode.BAD_VERSION)
-    keyspace.check(tree, added_bytes)
+    if added_bytes > 0:
+        keyspace.check(tree, added_bytes)
     if concerns_tenants:
-        tenant_writes.check_overhead(tree, path, 0, 0, len(data) - 4)
-        is_plain = not owner_of(before) and path not in tree.kinds
+        if data_bytes > SETTING_BYTES:
+            tenant_writes.check_overhead(tree, path, 0, 0, data_bytes)
+        is_plain = is_reserved and not owner_of(before) and path not in tree.kinds
         tenant_writes.check(tree, identities, path, data[4:], 0, added_bytes, is_plain)
 
-    acl = tree.acls.get(path)
-    tree.replace(path, node)
-    tree.history.add((tree.zxid, time_ms, DATA_CHANGED, path, before, node, acl, b""))
+    zxid, time_ms = tree.zxid, tree.time_ms
+    if tree.undo is not None:
+        tree.undo.nodes.setdefault(path, before)
+    version = version + 1 if 0 <= version < INT32_MAX else next_version(version)
+    stat = _pack_stat(czxid, zxid, ctime, time_ms, version, middle, data_bytes, tail)
+    tree.nodes[path] = tree.dirty.nodes[path] = node = data + stat
+    tree.history.add((zxid, time_ms, DATA_CHANGED, path, before, node, acl, b""))
     tree.events.append((DATA_CHANGED, path, acl))
+    if added_bytes:
+        tree.keyspace_bytes += added_bytes
+        if tree.indexes.credit:
+            tree.indexes.changed(path, 0, added_bytes)
     if tree.quotas:
         quota.count(tree, path, 0, added_bytes)
-    if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
+    if is_reserved and path < quota.BEHIND_ROOT:
         quota.node_set(tree, path)
-    if tree.tenants is not None:
+    if (added_bytes or is_reserved) and tree.tenants is not None:
         tree.tenants.changed(path, 0, added_bytes)
-    return stat_of(node)
+    return stat

@@ -18,17 +18,16 @@ from znoded.jute.primitives import INT, LONG, JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
 from znoded.path_index import PathIndex
-from znoded.tree import alarms, batch, keyspace, memory, tables
+from znoded.tree import alarms, keyspace, memory, tables
 from znoded.tree.acl import (
     ADMIN,
-    OPEN_ACL,
     READ,
     SUPER,
     Acls,
     Identities,
     Identity,
+    LongAcl,
     allowed,
-    fix_acl,
 )
 from znoded.tree.child_lists import ChildLists
 from znoded.tree.commands import (
@@ -57,7 +56,7 @@ from znoded.tree.moves import commands as move_commands
 from znoded.tree.moves.state import Moves
 from znoded.tree.multi import multi
 from znoded.tree.options import TreeOptions
-from znoded.tree.paths import name_bytes, names_bytes
+from znoded.tree.paths import names_bytes
 from znoded.tree.pulse import no_pulse
 from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
@@ -82,7 +81,9 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
-# Looked up once: every command comes by that takes no fast path.
+# Looked up once: every command comes by.
+_UNIMPLEMENTED = int(ErrorCode.UNIMPLEMENTED)
+_ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
 
@@ -226,12 +227,16 @@ class Tree:
         return session_id, attach, sequence, 0, body
 
     def apply_batch(self, first_index: int, commands: Iterable[bytes]) -> Iterator[Applied]:
-        """What `apply` makes of each command, faster. One is carried out when its result is asked for, not before.
+        """What `apply` makes of each command. One is carried out when its result is asked for, not before.
 
         In between, the tree may be read and its events cleared; it must not be changed, nor its changes taken.
         Raises UpgradeNeeded at a command of a later version: the state must not be served or stored after that.
         """
-        return batch.apply_batch(self, first_index, commands)
+        for index, command in enumerate(commands, first_index):
+            applied = self.apply(index, command)
+            if applied[3] == _UNIMPLEMENTED:
+                self.require_known(command)
+            yield applied
 
     def require_known(self, command: bytes) -> None:
         """Raise UpgradeNeeded if `apply` answered Unimplemented because the command is of a later version.
@@ -268,22 +273,19 @@ class Tree:
         acl = self.acls.get(path)
         if acl is None:
             return
-        self.pulse()
+        if type(acl) is LongAcl:
+            self.pulse()
         if not allowed(acl, perm, self._identities.decode(identities)):
             raise Refused(ErrorCode.NO_AUTH)
 
     def requested_acl(self, acl: Acls | None, identities: bytes) -> Acls | None:
         """What is stored for the ACL of a request. Raises Refused or JuteError."""
-        self.pulse()
         undo = self.undo
         try:
-            if undo is None:
-                return self.stored_acl(fix_acl(acl, self.identities(identities), self.options))
-            if undo.last_acl is None or undo.last_acl[0] is not acl:  # a TXN gives one to each parent that it creates
-                undo.last_acl = acl, self.stored_acl(fix_acl(acl, self.identities(identities), self.options))
-            stored = undo.last_acl[1]
-            undo.added_acl_entries += max(0, len(stored or ()) - len(acl or ()))
-            if undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:
+            stored = self.shared_acls.requested(acl, self._identities.decode(identities), self.options)
+            if undo is not None and stored is not None:
+                undo.added_acl_entries += max(0, len(stored) - len(acl or ()))
+            if undo is not None and undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:
                 raise Refused(ErrorCode.QUOTA_EXCEEDED)
             return stored
         except Refused as refused:
@@ -319,17 +321,13 @@ class Tree:
         """Whether both the roles and `acl`, the present or a past one of the znode, let `identities` read it."""
         return allowed(acl, READ, identities) and self.roles_let_read(path, identities)
 
-    def stored_acl(self, acl: Acls) -> Acls | None:
-        """What is kept of an ACL: nothing of the open one, and one copy of each other."""
-        return None if acl == OPEN_ACL else self.shared_acls.find(acl)
-
     # ---- small changes of the state, which the operations are made of
 
     def replace(self, path: bytes, node: bytes) -> None:
         """Put other bytes in the place of a znode's."""
-        if self.undo is not None:
-            self.undo.remember(self, path)
         before = self.nodes.get(path)
+        if self.undo is not None:
+            self.undo.nodes.setdefault(path, before)
         self.keyspace_bytes += len(path) + len(node) if before is None else len(node) - len(before)
         self.nodes[path] = self.dirty.nodes[path] = node
         if self.indexes.credit:
@@ -338,6 +336,8 @@ class Tree:
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
         """Store a znode's ACL. None is the open one, or that the znode is gone."""
         before = self.acls.pop(path, None)
+        if self.undo is not None:
+            self.undo.acls.setdefault(path, before)
         added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(before)
         if before is not None:
             self.overhead_bytes -= memory.acl_overhead(self, path, before, has_it=True)
@@ -354,6 +354,8 @@ class Tree:
 
     def replace_created(self, path: bytes, count: int | None) -> None:
         """Store how many children were ever created. None: none, or the znode is gone."""
+        if self.undo is not None:
+            self.undo.created.setdefault(path, self.created.get(path))
         if count is not None:
             self.created[path], self.dirty.created[path] = count, INT.pack(count)
         elif self.created.pop(path, None) is not None:
@@ -361,6 +363,8 @@ class Tree:
 
     def replace_kind(self, path: bytes, kind: int | None) -> None:
         """Store that a znode is a container or has a time to live. None: neither, or the znode is gone."""
+        if self.undo is not None:
+            self.undo.kinds.setdefault(path, self.kinds.get(path))
         if kind is not None:
             self.kinds[path], self.dirty.kinds[path] = kind, LONG.pack(kind)
         elif self.kinds.pop(path, None) is not None:
@@ -368,14 +372,16 @@ class Tree:
 
     def link(self, path: bytes, parent: bytes, owner: int) -> None:
         """A znode is a child of its parent, and an ephemeral of its owner if it has one."""
-        self.overhead_bytes += memory.link_overhead(self, path, parent)
+        name_bytes = len(path) - (len(parent) + 1 if parent != b"/" else 1)
+        self.overhead_bytes += _ZNODE_BYTES + len(path)
         siblings = self.children.get(parent)
         if siblings is None:
             self.children[parent] = {path: None}
-            self.children_bytes[parent] = name_bytes(path, parent)
+            self.children_bytes[parent] = name_bytes
+            self.overhead_bytes += _PARENT_BYTES + len(parent)
         else:
             siblings[path] = None
-            self.children_bytes[parent] += name_bytes(path, parent)
+            self.children_bytes[parent] += name_bytes
         if parent in self.child_lists.kept:
             self.child_lists.added(parent, path)
         if owner in self.sessions:
@@ -385,16 +391,17 @@ class Tree:
 
     def unlink(self, path: bytes, parent: bytes, owner: int) -> None:
         """The opposite of `link`."""
+        self.overhead_bytes -= _ZNODE_BYTES + len(path)
         siblings = self.children[parent]
         del siblings[path]
         if siblings:
-            self.children_bytes[parent] -= name_bytes(path, parent)
+            self.children_bytes[parent] -= len(path) - (len(parent) + 1 if parent != b"/" else 1)
         else:
             del self.children[parent]
             del self.children_bytes[parent]
+            self.overhead_bytes -= _PARENT_BYTES + len(parent)
         if parent in self.child_lists.kept:
             self.child_lists.removed(parent, path)
-        self.overhead_bytes -= memory.link_overhead(self, path, parent)
         if owner in self.sessions:
             self.sessions[owner].disown(path)
         elif owner:

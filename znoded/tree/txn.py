@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Any
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
-from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
-from znoded.tree.create import Wanted, create_node
+from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.paths import nearest, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
-from znoded.tree.set_data import set_data
+from znoded.tree.set_data import set_node
 from znoded.tree.txn_records import (
     NO_REVISION,
     NO_VERSION,
@@ -80,7 +79,7 @@ def txn(tree: Tree, time_ms: int, session: Session, identities: bytes, record: b
                     read_bytes += len(tree.nodes.get(op.path or b"", b""))
                 if levels > LEVELS_MOST or (read_bytes > READ_BYTES and results):
                     raise Refused(ErrorCode.QUOTA_EXCEEDED)
-                result = _carry_out(tree, time_ms, owner, session, identities, op)
+                result = _carry_out(tree, owner, session, identities, op)
                 results.append(result)
     except Refused as refused:
         return TxnReply(holds, len(results), refused.err, ()).encode()
@@ -115,9 +114,7 @@ def _stands(left: int | bytes, relation: int, right: int | bytes) -> bool:
     return _RELATIONS[relation](left, right)
 
 
-def _carry_out(
-    tree: Tree, time_ms: int, owner: Session | None, session: Session, identities: bytes, op: TxnOp
-) -> OpResult:
+def _carry_out(tree: Tree, owner: Session | None, session: Session, identities: bytes, op: TxnOp) -> OpResult:
     """Carry out one op: its result. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
@@ -125,7 +122,7 @@ def _carry_out(
             tree.require(READ, path, identities)
         return OpResult(path, tree.nodes.get(path))
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
-        set_data(tree, time_ms, session, identities, SetDataRequest(path, op.data, op.version).encode())
+        set_node(tree, identities, path, encode_buffer(op.data), op.version)
         return OpResult(path, tree.nodes[path])
     if op.kind == Kind.DELETE:
         delete_node(tree, identities, path, op.version)
@@ -134,11 +131,11 @@ def _carry_out(
         raise JuteError(f"an op of kind {op.kind}")
     if op.flags in _EPHEMERAL and owner is None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    made = _create(tree, time_ms, owner or session, identities, path, op)
+    made = _create(tree, owner or session, identities, path, op)
     return OpResult(made, tree.nodes[made])
 
 
-def _create(tree: Tree, time_ms: int, owner: Session, identities: bytes, path: bytes, op: TxnOp) -> bytes:
+def _create(tree: Tree, owner: Session, identities: bytes, path: bytes, op: TxnOp) -> bytes:
     """Create a znode: the path it got.
 
     The parents that are missing are created, if that is asked for, with the same ACL. An infix stands between the
@@ -146,16 +143,17 @@ def _create(tree: Tree, time_ms: int, owner: Session, identities: bytes, path: b
     different places.
     """
     if op.parents:
-        _create_parents(tree, time_ms, owner, identities, path, op.acl)
+        _create_parents(tree, owner, identities, path, op.acl)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         path = numbered(path, tree.created.get(parent_of(path), 0)) + op.infix
-    made, _ = create_node(tree, time_ms, owner, identities, Wanted(path, encode_buffer(op.data), op.acl, op.flags))
+    made, _ = create_node(tree, owner, identities, path, encode_buffer(op.data), op.acl, op.flags)
     return made
 
 
-def _create_parents(tree: Tree, time_ms: int, owner: Session, identities: bytes, path: bytes, acl: Acls | None) -> None:
+def _create_parents(tree: Tree, owner: Session, identities: bytes, path: bytes, acl: Acls | None) -> None:
     end = path.find(b"/", len(nearest(path, tree.nodes)))
     while end > 0:
         if path[:end] not in tree.nodes:
-            create_node(tree, time_ms, owner, identities, Wanted(path[:end], _EMPTY, acl, CreateFlags.PERSISTENT))
+            tree.pulse()
+            create_node(tree, owner, identities, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT)
         end = path.find(b"/", end + 1)

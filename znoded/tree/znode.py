@@ -20,8 +20,9 @@ _INT32_MIN = -(1 << 31)
 DATA_FIELDS = struct.Struct(">8sq8sqi16si12s")
 #: Those of them that a setData keeps, and the version.
 KEPT_WITH_DATA = struct.Struct(">8s8x8s8xi16s4x12s")
-# cversion, then aversion to dataLength, numChildren, pzxid
-CHILD_FIELDS = struct.Struct(">i16siq")
+#: The end of a znode: cversion, aversion, ephemeralOwner, dataLength, numChildren, pzxid.
+CHILD_FIELDS = struct.Struct(">iiqiiq")
+BEFORE_CHILD_FIELDS = slice(-CHILD_FIELDS.size)
 # mzxid, then ctime to numChildren, pzxid
 _LAST_ZXIDS = struct.Struct(">q44xq")
 _VERSION_AT, _CHILD_FIELDS_AT, _AVERSION_AT, _OWNER_AT = 36, 32, 28, 24
@@ -144,17 +145,11 @@ def with_next_aversion(node: bytes) -> bytes:
 def with_child_created(node: bytes, zxid: int) -> bytes:
     """The znode after the creation of a child at `zxid`."""
     # On the wire, cversion is twice the creations less the children: it goes up by one either way.
-    cversion, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
-    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(next_count(cversion), middle, count + 1, zxid)
+    cversion, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
+    return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(next_count(cversion), *middle, count + 1, zxid)
 
 
 def with_creates(node: bytes, creates: int, pzxid: int) -> bytes:
     """The znode with another count of its children's creations, and another pzxid."""
-    _, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
-    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(lead(2 * creates, count), middle, count, pzxid)
-
-
-def with_child_deleted(node: bytes, zxid: int) -> bytes:
-    """The znode after the deletion of a child at `zxid`."""
-    cversion, middle, count, _ = CHILD_FIELDS.unpack_from(node, len(node) - _CHILD_FIELDS_AT)
-    return node[:-_CHILD_FIELDS_AT] + CHILD_FIELDS.pack(next_count(cversion), middle, count - 1, zxid)
+    _, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
+    return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(lead(2 * creates, count), *middle, count, pzxid)

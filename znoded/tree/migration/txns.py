@@ -90,7 +90,7 @@ def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
 
 def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
     """Give a znode this ACL; an empty one is open, as in ZooKeeper. Returns what is stored."""
-    stored = tree.stored_acl(acl) if acl else None
+    stored = tree.shared_acls.stored(acl) if acl else None
     if stored is not None or path in tree.acls:
         tree.replace_acl(path, stored)
     return stored

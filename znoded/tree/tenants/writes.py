@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.tree import memory
-from znoded.tree.acl import DELETE, READ, SUPER, WRITE, Identities
+from znoded.tree.acl import DELETE, READ, SUPER
 from znoded.tree.moves.state import tenant_of
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
@@ -87,20 +87,6 @@ def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
         node = tree.nodes.get(path)
         if perm != DELETE or (node is not None and not owner_of(node)):
             raise Refused(ErrorCode.NOT_READ_ONLY)
-
-
-def is_ordinary_set(tenants: Tenants, identities: Identities, path: bytes, value: bytes, added_bytes: int) -> bool:
-    """For the fast path of setData: whether tenants have nothing to refuse or report."""
-    if tenants.frozen and tenant_of(path) in tenants.frozen:
-        return False
-    tenant = tenants.of(path)
-    if tenant is None:
-        return not is_setting(path) and tenants.allows(WRITE, path, identities)
-    return (
-        tenants.grants(tenant, WRITE, path, identities)
-        and tenant.has_room(len(value), 0, added_bytes)
-        and (tenant.policy.secrets == "off" or find_secret(value) is None)
-    )
 
 
 def explain(tree: Tree, path: bytes, value: bytes) -> str | None:
