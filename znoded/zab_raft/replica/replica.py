@@ -128,7 +128,7 @@ class Replica:
         self._tick_timer: IDelayedCall | None = None
         self._is_open = False
         self._turn_is_due = False
-        self._kept_alive_s = 0.0
+        self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
 
     # ---- the parts
 
@@ -583,13 +583,13 @@ class Replica:
 
     def keep_alive(self) -> None:
         """Called often from long work on the reactor: while the tick is overdue, send heartbeats in its place."""
-        if self.standalone or self._tick_timer is None:
+        if self.standalone or (now_s := self._reactor.seconds()) < self._keep_alive_at_s or self._tick_timer is None:
             return
-        now_s, due_s = self._reactor.seconds(), self._tick_timer.getTime()
-        busy_s = now_s - max(due_s, self._kept_alive_s)
-        if busy_s < self._options.heartbeat_ms / 2000 or now_s - due_s > BUSY_LIMIT_S or self._life.failed:
+        due_s, grace_s = self._tick_timer.getTime(), self._options.heartbeat_ms / 2000
+        self._keep_alive_at_s = due_s + grace_s
+        if now_s < due_s + grace_s or now_s - due_s > BUSY_LIMIT_S or self._life.failed:
             return
-        self._kept_alive_s = now_s
+        self._keep_alive_at_s = now_s + grace_s
         for message in signs_of_life(self._running):
             self._peers.send(message.to, FrameKind.RAFT, message)
         self._peers.push()
