@@ -1,4 +1,4 @@
-"""The private names of Twisted and Kazoo that znoded uses. A new release of either may drop them without notice."""
+"""The private names of Twisted, pyOpenSSL and Kazoo that znoded uses. A new release may drop them without notice."""
 
 import ast
 import importlib
@@ -35,11 +35,12 @@ PRIVATE_NAMES = {
         "_write_sock",
     },
     "kazoo.protocol.paths": {"_prefix_root"},
+    "OpenSSL": {"_util"},
+    "OpenSSL.SSL": {"_from_ssl", "_into_ssl", "_raise_ssl_error"},  # and `_ssl`, which is also a name of ours
     "twisted.internet.abstract": {"_tempDataBuffer"},
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_doReadOrWrite"},
     "twisted.internet.tcp": {"_addressType"},
-    "twisted.protocols.tls": {"_aggregator", "_flushSendBIO", "_handshakeDone", "_reason", "_tlsConnection"},
     "twisted.web.http": {
         "_dataBuffer",
         "_handlingRequest",
@@ -60,8 +61,10 @@ def private(names):
 
 @cache
 def names_defined_in(module):
-    source = inspect.getsource(importlib.import_module(module))
-    return set(re.findall(r"(?:def |class |self\.|^ *)(_\w+)(?:\(|: .*| =)", source, re.MULTILINE))
+    imported = importlib.import_module(module)
+    pattern = r"(?:def |class |self\.|^ *)(_\w+)(?:\(|: .*| =)"
+    submodules = {name for name, value in vars(imported).items() if inspect.ismodule(value)}
+    return set(re.findall(pattern, inspect.getsource(imported), re.MULTILINE)) | private(submodules)
 
 
 def class_of(path, name):
@@ -98,7 +101,7 @@ def uses(package):
     for path, tree in trees.items():
         names = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)} - ours
         for node in ast.walk(tree):
-            if isinstance(node, ast.ImportFrom) and node.module.startswith(("twisted", "kazoo")):
+            if isinstance(node, ast.ImportFrom) and node.module.startswith(("twisted", "kazoo", "OpenSSL")):
                 names |= {*node.module.split("."), *(alias.name for alias in node.names)}
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and node.bases:
@@ -109,7 +112,10 @@ def uses(package):
 
 def test_the_list_is_complete_and_each_library_is_known_to_one_package():
     listed = {
-        (name, "net" if module.startswith("twisted") else "testing" if name in HARNESS_NAMES else "recipes")
+        (
+            name,
+            "net" if not module.startswith("kazoo") else "testing" if name in HARNESS_NAMES else "recipes",
+        )
         for module, names in PRIVATE_NAMES.items()
         for name in names
     } | {("_CONNECTION_DROP", "recipes")}

@@ -12,7 +12,7 @@ from twisted.internet.protocol import Protocol
 from twisted.internet.tcp import Connection
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 
-from znoded.net.sender import PART_BYTES, PlainSender, Sender, sender_for
+from znoded.net.sender import PART_BYTES, DirectSender, Sender, sender_for
 
 DATA = bytes(range(256)) * 20_000
 
@@ -51,7 +51,7 @@ def pair() -> Iterator[Pair]:
 
 
 def test_a_part_is_sent_and_the_rest_is_left_to_the_sender(pair: Pair) -> None:
-    assert isinstance(pair.sender, PlainSender)
+    assert isinstance(pair.sender, DirectSender)
     sent = pair.sender.send_part(DATA, 100)
     while not pair.sender.blocked:
         sent += pair.sender.send_part(DATA, 100 + sent)
@@ -90,8 +90,8 @@ def test_sending_to_many_queues_for_each_what_its_socket_did_not_take() -> None:
         with suppress(BlockingIOError):
             while True:
                 filled_bytes += full.accepted.send(bytes(PART_BYTES))
-        senders = [cast(PlainSender, pair.sender) for pair in (gone, full, empty)]
-        PlainSender.send_each(senders, [b"lost", DATA[1:], DATA])
+        senders = [cast(DirectSender, pair.sender) for pair in (gone, full, empty)]
+        DirectSender.send_each(senders, [b"lost", DATA[1:], DATA])
         gone.reactor.advance(0)
         assert gone.transport.disconnected
         for pair, expected in ((full, bytes(filled_bytes) + DATA[1:]), (empty, DATA)):

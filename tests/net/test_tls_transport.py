@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from contextlib import suppress
 from pathlib import Path
 
@@ -81,6 +82,34 @@ def test_each_frame_begins_a_record_and_all_leave_in_one_write(tmp_path: Path, s
     assert connection.socket.writes == 1
     expected = [each[at : at + RECORD_BYTES] for each in frames for at in range(0, len(each), RECORD_BYTES)]
     assert connection.records() == expected
+
+
+def test_a_frame_may_be_divided_between_writes(tmp_path: Path) -> None:
+    connection = Connection(factory_in(tmp_path))
+    connection.shake_hands()
+    first, second, third = frame(b"\xff" * 20), frame(b"second"), frame(b"third")
+    connection.server.write(first[:10])
+    connection.server.write(first[10:] + second + third)
+    assert connection.records() == [first[:10], first[10:], second, third]
+
+
+def test_what_is_written_and_closed_before_the_handshake_is_sent_after_it(tmp_path: Path) -> None:
+    connection = Connection(factory_in(tmp_path))
+    connection.server.write(b"busy")
+    connection.server.loseConnection()
+    connection.shake_hands()
+    assert connection.client.recv(100) == b"busy"
+    with pytest.raises(SSL.ZeroReturnError):
+        connection.client.recv(100)
+
+
+def test_a_closed_connection_is_freed_without_the_garbage_collector(tmp_path: Path) -> None:
+    connection = Connection(factory_in(tmp_path))
+    connection.shake_hands()
+    connection.server.connectionLost()
+    handle = weakref.ref(connection.server.getHandle())
+    del connection
+    assert handle() is None
 
 
 @pytest.mark.parametrize("text", [b"rw", b"imok", b"Zookeeper version: 3.9.5\n"])

@@ -15,7 +15,7 @@ from tests.server.harness import Client, House, create, exists, get_children, ge
 from tests.server.test_polling import connected
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op, Perm
-from znoded.net.sender import PlainSender
+from znoded.net.sender import DirectSender
 from znoded.server import delivery
 from znoded.server.connection import SMALL_OUTPUT_BYTES
 from znoded.server.delivery import CROWD_WATCHERS
@@ -184,14 +184,14 @@ def test_large_answers_are_not_joined_for_all_at_once(
 ) -> None:
     write(house, create(1, b"/big", bytes(SMALL_OUTPUT_BYTES)))
     small, large, *_ = crowd
-    send_each = PlainSender.send_each
+    send_each = DirectSender.send_each
     together: list[bytes] = []
 
-    def noting(senders: list[PlainSender], outputs: list[bytes]) -> None:
+    def noting(senders: list[DirectSender], outputs: list[bytes]) -> None:
         together.extend(outputs)
         send_each(senders, outputs)
 
-    monkeypatch.setattr(PlainSender, "send_each", noting)
+    monkeypatch.setattr(DirectSender, "send_each", noting)
     small.send(create(2, b"/b"), get_data(3, b"/a"))
     large.send(create(2, b"/c"), get_data(3, b"/big"))
     house.replica.commit()

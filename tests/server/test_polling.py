@@ -10,18 +10,19 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from twisted.internet import ssl, unix
+from twisted.internet import unix
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import ServerFactory
 from twisted.internet.tcp import Port
 from twisted.internet.testing import MemoryReactorClock
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from tests.server.harness import House
 from znoded.net import polling
+from znoded.net.listen import Listener
 from znoded.net.polling import PolledServer, SocketPoller
 from znoded.server.connection import ClientConnection
+from znoded.server.listeners import Ports
 
 
 def is_polled(port: Port) -> bool:
@@ -40,9 +41,12 @@ def test_a_port_for_tcp_is() -> None:
     assert is_polled(Port(0, ServerFactory()))
 
 
-def test_one_that_wraps_its_protocols_in_tls_is_not() -> None:
-    secure = TLSMemoryBIOFactory(ssl.CertificateOptions(), False, ServerFactory())
-    assert not is_polled(Port(0, secure))
+@pytest.mark.parametrize(("endpoint", "is_ours"), [("tcp:0", True), ("ssl:0", True), ("haproxy:tcp:0", False)])
+def test_one_where_twisted_adds_a_protocol_of_its_own_is_not(endpoint: str, is_ours: bool) -> None:
+    port, reactor = Port(0, ServerFactory()), MemoryReactorClock()
+    before = port.doRead
+    Ports(reactor).opened("", Listener([port], endpoint), SocketPoller(reactor, lambda received: None))
+    assert (port.doRead != before) == is_ours
 
 
 def test_one_for_unix_sockets_is_not() -> None:

@@ -197,7 +197,7 @@ def test_one_that_waits_for_its_writes_goes_on_although_an_overtaken_expiry_had_
     assert client.connection.is_reading
 
 
-def test_one_that_was_stopped_for_a_limit_stays_so_when_tls_brings_more() -> None:
+def test_one_that_was_stopped_for_a_limit_stays_so_when_more_was_already_read() -> None:
     house = House(**{"limits.outstanding_per_connection": 3})
     client = house.client()
     client.send(*(set_data(xid, b"/a") for xid in range(5)))

@@ -17,7 +17,7 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.policies import WrappingFactory
 from twisted.python.failure import Failure
 
-from znoded.net.polling import PolledServer
+from znoded.net.polling import filter_input, hand_over
 from znoded.net.proxy_header import InvalidHeader, may_be_header, parse_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor
@@ -105,8 +105,7 @@ class HeaderReader(Protocol):
         if not (hasattr(self._peer, "host") and self._balancers.is_listed(self._peer.host)):
             self._hand_over(None)
             return
-        if isinstance(self.transport, PolledServer):
-            self.transport.filter_input(self._consume)
+        filter_input(self.transport, self._consume)
         self._balancers.wait_for(self)
 
     def dataReceived(self, data: bytes) -> None:
@@ -139,12 +138,9 @@ class HeaderReader(Protocol):
     def _hand_over(self, client: tuple[str, int] | None) -> None:
         transport = self.transport
         self._balancers.forget(self)
-        if isinstance(transport, PolledServer):
-            transport.filter_input(None)
         if client is not None:
             transport.getPeer = partial(IPv6Address if ":" in client[0] else IPv4Address, "TCP", *client)
-        transport.protocol = self._factory.buildProtocol(transport.getPeer())
-        transport.protocol.makeConnection(transport)
+        hand_over(transport, self._factory.buildProtocol(transport.getPeer()))
 
     def refuse(self, why: str) -> None:
         """Log why, and close."""

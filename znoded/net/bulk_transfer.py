@@ -15,15 +15,15 @@ USUAL_BYTES = Connection.bufferSize
 
 
 def allow_bulk(transport: Any) -> None:
-    """For a TCP transport, or TLS on one. Without TLS, `fit_reads` has to follow each read."""
+    """For a TCP transport, or TLS on one. `fit_reads` has to follow each read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         tcp.SEND_LIMIT = BULK_BYTES
-        if tcp is not transport:
-            tcp.bufferSize = BULK_BYTES
 
 
 def fit_reads(transport: Any, received_bytes: int) -> None:
-    """Read into a large buffer only after a full read: allocating one takes longer than a small read does."""
-    if isinstance(transport, Connection):
-        transport.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES else USUAL_BYTES
+    """Read into a large buffer only after a large read: allocating one takes longer than a small read does."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, Connection):
+        # With TLS, a full read may give up to one record less.
+        tcp.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES // 2 else USUAL_BYTES

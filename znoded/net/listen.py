@@ -118,6 +118,8 @@ def wrapped_factory(reactor: Reactor, endpoint: str, factory: Any, *, framed: bo
     """What `listen` puts around `factory`: the TLS of an `ssl:` endpoint, and the reader of PROXY headers."""
     tcp = _parse(endpoint)
     if tcp and tcp.tls:
+        if isinstance(factory, TlsFactory) and factory.accepts_plain:
+            factory = factory.wrappedFactory  # inside of the endpoint's TLS, a connection is plain
         factory = TlsFactory(ReloadingContext(tcp.tls), factory, reactor, framed=framed)
     return balancers.in_front_of(factory) if balancers else factory
 

@@ -1,4 +1,4 @@
-"""How plain connections are accepted and read: by a poller of our own, which is one readable descriptor to the reactor.
+"""How clients are accepted and read: by a poller of our own, which is one readable descriptor to the reactor.
 
 The reactor looks up methods for each readable socket and serves each by itself, which costs as much as a read does.
 Here all sockets that are ready are read in one go. What is written, and how a connection is closed, stays with Twisted.
@@ -19,8 +19,6 @@ from twisted.internet.error import ConnectionDone, ConnectionLost
 from twisted.internet.interfaces import IListeningPort, IReadDescriptor
 from twisted.internet.tcp import Connection, Port, Server
 from twisted.logger import Logger
-from twisted.protocols.policies import WrappingFactory
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -70,11 +68,12 @@ class SocketPoller:
         self._transports.clear()
 
     def take_over(self, port: IListeningPort) -> None:
-        """Accept and read what comes to this port, if that is plain TCP. What arrives goes to `serve`.
+        """Accept and read what comes to this port, if that is TCP. What arrives goes to `serve`.
 
-        The ports of `unix:` endpoints are a kind of TCP port to Twisted; the factory of `ssl:` ones adds TLS.
+        A protocol that stands in front of the served one, such as TLS, must call `filter_input`. The ports of `unix:`
+        endpoints are a kind of TCP port to Twisted.
         """
-        if self._epoll is not None and type(port) is Port and not _adds_tls(port.factory):
+        if self._epoll is not None and type(port) is Port:
             cast(Any, port).doRead = partial(self._accept, port, port.doRead)
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
@@ -116,7 +115,7 @@ class SocketPoller:
     def adopt(self, clients: Sequence[socket.socket], factory: Any) -> None:
         """Serve connections that were accepted elsewhere, as if they had come to a port of `factory`."""
         port = Port(0, factory, reactor=self._reactor)
-        can_poll = self._epoll is not None and not self._epoll.closed and not _adds_tls(factory)
+        can_poll = self._epoll is not None and not self._epoll.closed
         polled: list[PolledServer] = []
         for client in clients:
             try:
@@ -180,7 +179,7 @@ class SocketPoller:
                 ended.append((transport, _LOST))
                 continue
             if data:
-                received.append((transport.protocol, data))
+                received.append((transport.served, data))
             else:
                 ended.append((transport, _DONE))
         if received:
@@ -197,16 +196,32 @@ class SocketPoller:
         return "clients"
 
 
-def _adds_tls(factory: object) -> bool:
-    while isinstance(factory, WrappingFactory) and not isinstance(factory, TLSMemoryBIOFactory):
-        factory = factory.wrappedFactory
-    return isinstance(factory, TLSMemoryBIOFactory)
+def filter_input(transport: Any, consume: Callable[[bytes], bytes], served: Any = None) -> None:
+    """If a poller reads `transport`: give what arrives to `consume`, and serve what that returns as for `served`.
+
+    Any other transport calls `dataReceived`.
+    """
+    if isinstance(transport, PolledServer) and transport.connected:
+        transport.consume, transport.receive, transport.served = consume, transport.receive_filtered, served
+
+
+def hand_over(transport: Any, protocol: Any) -> None:
+    """Let `protocol` take the place of the transport's present one, and end that one's filter."""
+    transport.protocol = protocol
+    if isinstance(transport, PolledServer):
+        transport.consume, transport.receive, transport.served = None, transport.socket.recv, protocol
+    protocol.makeConnection(transport)
+
+
+def _nothing(_size_bytes: int) -> bytes:
+    return b""
 
 
 class PolledServer(Server):
     """The transport of an accepted connection that a poller reads."""
 
     protocol: Any
+    consume: Callable[[bytes], bytes] | None = None
     logstr = repstr = "a client"
 
     def __init__(self, poller: SocketPoller, client: socket.SocketType, address: tuple[Any, ...], port: Port) -> None:
@@ -221,24 +236,28 @@ class PolledServer(Server):
         if ":" in address[0]:  # an IPv6 host; to ask the socket for its family takes longer
             self._addressType = IPv6Address
         self.receive: Callable[[int], bytes] = client.recv
+        #: The protocol that `receive` returns bytes for.
+        self.served: Any = protocol
         self.connected = 1
         self.startReading()
         protocol.makeConnection(self)
 
-    def filter_input(self, consume: Callable[[bytes], bytes] | None) -> None:
-        """Give what arrives to `consume`, and serve only what that returns; None ends this."""
-        self.receive = self.socket.recv if consume is None else partial(self._receive_filtered, consume)
-
-    def _receive_filtered(self, consume: Callable[[bytes], bytes], size_bytes: int) -> bytes:
+    def receive_filtered(self, size_bytes: int) -> bytes:
+        """As `socket.recv`, behind `consume`."""
         data: bytes = self.socket.recv(size_bytes)
+        if not data:
+            return data
+        protocol = None
         try:
-            rest = data and consume(data)
+            while data and protocol is not self.protocol and self.consume is not None:  # again after a `hand_over`
+                protocol = self.protocol
+                data = self.consume(data)
         except Exception:
-            log.failure("internal error while accepting a connection; closing it")
+            log.failure("internal error while reading from a client; closing its connection")
             return b""
-        if data and not rest:
+        if not data:
             raise BlockingIOError
-        return rest
+        return data
 
     @property
     def peer_has_closed(self) -> bool:
@@ -263,6 +282,12 @@ class PolledServer(Server):
             self.disconnecting = True
             self.stopReading()
             cast(Any, self.reactor).callLater(0, self.connectionLost, _DONE)  # which does nothing the second time
+
+    def connectionLost(self, reason: Failure) -> None:
+        """Keep no reference cycle: the garbage collector runs seldom."""
+        self.served = self.consume = None
+        self.receive = _nothing
+        super().connectionLost(reason)
 
     def stopReading(self) -> None:
         """Leave what the client sends in the network."""

@@ -1,20 +1,22 @@
 """The way out of a connection: send at once, queue what the peer is too slow for, and say when it is.
 
-On plain TCP with nothing queued the bytes go straight to the socket. Twisted's own path arms and disarms the poller for
-each reply, which costs more than the reply itself. Over TLS, and for what the socket did not take, the transport
-queues.
+With nothing queued the bytes go straight to the socket, encrypted if the connection has TLS. Twisted's own path arms
+and disarms the poller for each reply, which costs more than the reply itself. The transport queues what is left over.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from twisted.internet.interfaces import IPullProducer, IPushProducer
 from twisted.internet.tcp import Connection as TcpConnection
 from zope.interface import implementer
 
-#: How much a transport that queues gets at a time from `send_part`.
+from znoded.net.tls_transport import TlsTransport
+
+#: How much `send_part` takes at a time where it has to be copied.
 PART_BYTES = 64 * 1024
 
 
@@ -41,7 +43,11 @@ class Sender:
 
         So what many are sent is kept once, by who sends it, and not once for each who is slow.
         """
-        raise NotImplementedError
+        if self.blocked:
+            return 0
+        part = data[start : start + PART_BYTES]
+        self.send(part)
+        return len(part)
 
     @property
     def position(self) -> tuple[int, int]:
@@ -62,17 +68,22 @@ class Sender:
 
 
 @implementer(IPullProducer)
-class PlainSender(Sender):
+class DirectSender(Sender):
     """Straight to the socket. As a pull producer it learns when the transport's own queue is empty again."""
 
-    __slots__ = ("_arming", "_socket_send")
+    __slots__ = ("_arming", "_encrypt", "_socket_send", "_tls")
 
-    def __init__(self, transport: Any, resumed: Callable[[], None]) -> None:
+    def __init__(self, transport: Any, resumed: Callable[[], None], tls: TlsTransport | None = None) -> None:
+        """`transport` has the socket, and `tls` is on top of it."""
         super().__init__(transport, resumed)
         self._socket_send = transport.getHandle().send
         self._arming = False
+        self._tls = tls
+        self._encrypt = None if tls is None else tls.send_through(partial(self.send, is_encrypted=True))
 
-    def send(self, data: bytes) -> None:
+    def send(self, data: bytes, is_encrypted: bool = False) -> None:
+        if self._encrypt is not None and not is_encrypted:
+            data = self._encrypt(data)
         if self.blocked:
             self._transport.write(data)
             return
@@ -88,23 +99,24 @@ class PlainSender(Sender):
             self._queue(data[sent:])
 
     @staticmethod
-    def send_each(senders: Sequence[PlainSender], outputs: Sequence[bytes]) -> None:
+    def send_each(senders: Sequence[DirectSender], outputs: Sequence[bytes]) -> None:
         """`send` each output by the sender at the same place. No sender may be blocked, or be there twice.
 
         As little as possible is done between two sends: each system call leaves the processor's caches cold.
         """
-        socket_sends = [sender._socket_send for sender in senders]
-        for place, data in enumerate(outputs):
+        for sender, data in zip(senders, outputs, strict=True):
+            if sender._encrypt is not None:
+                data = sender._encrypt(data)
             try:
-                sent = socket_sends[place](data)
+                sent = sender._socket_send(data)
             except OSError:
                 sent = 0  # `send` meets it again, and knows what to do
             if sent < len(data):
-                senders[place].send(data[sent:])
+                sender.send(data[sent:], is_encrypted=True)
 
     def send_part(self, data: bytes, start: int) -> int:
-        if self.blocked:
-            return 0
+        if self.blocked or self._tls is not None:
+            return super().send_part(data, start)
         sent = 0
         try:
             sent = self._socket_send(memoryview(data)[start:] if start else data)
@@ -145,12 +157,12 @@ class PlainSender(Sender):
     def finish(self) -> None:
         if self.blocked:
             self._transport.unregisterProducer()
-        self._transport.loseConnection()
+        (self._tls or self._transport).loseConnection()
 
 
 @implementer(IPushProducer)
 class QueuedSender(Sender):
-    """For transports that transform what they carry (TLS): all goes through them, and they say when they are full."""
+    """For transports without a socket of their own: all goes through them, and they say when they are full."""
 
     __slots__ = ()
 
@@ -160,13 +172,6 @@ class QueuedSender(Sender):
 
     def send(self, data: bytes) -> None:
         self._transport.write(data)
-
-    def send_part(self, data: bytes, start: int) -> int:
-        if self.blocked:
-            return 0
-        part = data[start : start + PART_BYTES]
-        self._transport.write(part)
-        return len(part)
 
     def pauseProducing(self) -> None:
         self.blocked = True
@@ -190,5 +195,7 @@ def _nothing() -> None:
 def sender_for(transport: Any, resumed: Callable[[], None]) -> Sender:
     """The quickest sender that `transport` allows."""
     if isinstance(transport, TcpConnection) and not transport.TLS:
-        return PlainSender(transport, resumed)
+        return DirectSender(transport, resumed)
+    if isinstance(transport, TlsTransport) and isinstance(transport.transport, TcpConnection):
+        return DirectSender(transport.transport, resumed, transport)
     return QueuedSender(transport, resumed)

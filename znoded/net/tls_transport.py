@@ -1,26 +1,29 @@
-"""The TLS transport of accepted connections.
+"""TLS between a transport and its protocol: the handshake, the close, and a port that is shared with plain connections.
 
-It logs failed handshakes, can give each frame its own record, and can share its port with plain connections.
+After the handshake a connection is read and written as a plain one is. The poller passes what it receives through
+`Records.decrypt`, and the sender what it sends through `Records.encrypt`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from OpenSSL import SSL
+from twisted.internet.interfaces import IHandshakeListener, ISSLTransport
 from twisted.internet.protocol import Protocol, connectionDone
-from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
+from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.python.failure import Failure
+from zope.interface import implementer
 
+from znoded.net.polling import filter_input, hand_over
 from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor
 from znoded.net.scheduler import scheduler_of
-from znoded.net.tls import explained
+from znoded.net.tls import TlsConnection, explained
+from znoded.net.tls_records import Records, RenegotiationError
 
-LENGTH_BYTES = 4
-DRAIN_BYTES = 64 * 1024
 #: A connection that sends more before it is answered does not wait in the handshake queue.
 HELLO_BYTES_MOST = 32 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
@@ -30,109 +33,196 @@ SILENCE_S = 10
 SILENT_CONNECTIONS = 512
 
 
-class TlsTransport(TLSMemoryBIOProtocol):
-    """Encrypts each write at once; Twisted's default transport joins the writes of one reactor turn."""
+@implementer(ISSLTransport)
+class TlsTransport(ProtocolWrapper):
+    """The transport of the wrapped protocol. Pauses, producers and addresses are those of the transport under it."""
 
     factory: TlsFactory
-    _has_received = False
+    transport: Any
+    wrappedProtocol: Any
+    _send: Callable[[bytes], object]
+    _is_greeted = _has_shaken_hands = False
     _sent_proxy_header = False
     #: What the client sent while its handshake waits for its turn.
-    _hello: bytes | None = None
+    _hello = b""
+    _error: Exception | None = None
+
+    def __init__(self, factory: TlsFactory, protocol: Any) -> None:
+        super().__init__(cast(Any, factory), protocol)
+        self._connection = factory.new_connection()
+        self._records = Records(self._connection, self._stopped, framed=factory.framed)
+
+    def makeConnection(self, transport: Any) -> None:
+        self.transport, self._send = transport, transport.write
+        self._read_with(self._shake_hands if self.factory.dials else self._greet)
+        super().makeConnection(transport)  # type: ignore[no-untyped-call]
+        if self.factory.dials:
+            self._consume(b"")  # which sends the hello
+
+    def send_through(self, send: Callable[[bytes], None]) -> Callable[[bytes], bytes]:
+        """For a sender that writes to the socket: handshake messages and alerts go to `send` too, to keep the order.
+
+        Returns what encrypts the sender's own data.
+        """
+        self._send = send
+        return self._records.encrypt
+
+    def getHandle(self) -> TlsConnection:
+        return self._connection
+
+    def getPeerCertificate(self) -> Any:
+        return self._connection.get_peer_certificate()
+
+    # ---- in
 
     def dataReceived(self, data: bytes) -> None:
-        if self._hello is not None:
-            self._hello += data
-            if len(self._hello) > HELLO_BYTES_MOST:
-                self._begin_handshake()
-        elif self._has_received:
-            super().dataReceived(data)  # type: ignore[no-untyped-call]
-            if getattr(self._tlsConnection, "tried_renegotiation", False):
-                # OpenSSL answers each attempt with an alert and reads on, whether or not the client reads.
-                self._complain("it asked to renegotiate TLS")
-                self.abortConnection()  # type: ignore[no-untyped-call]
-        elif answer := self.factory.answer_plain(data):
-            transport: Any = self.transport
-            transport.write(answer)
-            transport.loseConnection()
-        else:
-            self._hello = data
-            self.factory.scheduler.run(self._begin_handshake, "TLS handshakes")
+        if plaintext := self._consume(data):
+            self.wrappedProtocol.dataReceived(plaintext)
 
-    def _begin_handshake(self) -> None:
-        """Answer the client's hello, which is the costly step. Nothing is done for a client that gave up meanwhile."""
-        hello, self._hello = self._hello, None
-        if hello is not None:
-            self._has_received = True
+    def _read_with(self, consume: Callable[[bytes], bytes]) -> None:
+        """`consume` takes what arrives from now on, and returns the plaintext in it."""
+        self._consume = consume
+        filter_input(self.transport, consume, self.wrappedProtocol)
+
+    def _greet(self, data: bytes) -> bytes:
+        """The first bytes of a client. To answer its hello is the costly step, which waits for its turn."""
+        is_first, self._hello = not self._hello, self._hello + data
+        if not is_first:
+            if len(self._hello) > HELLO_BYTES_MOST:
+                self._answer_hello()
+        elif answer := self.factory.answer_plain(data):
+            self._hello = b""
+            self._send(answer)
+            self._close()
+        else:
+            self.factory.scheduler.run(self._answer_hello, "TLS handshakes")
+        return b""
+
+    def _answer_hello(self) -> None:
+        """Nothing is done for a client that gave up meanwhile."""
+        hello, self._hello = self._hello, b""
+        if hello:
+            self._is_greeted = True
             self._sent_proxy_header = may_be_header(hello)
-            super().dataReceived(hello)  # type: ignore[no-untyped-call]
+            self._read_with(self._shake_hands)
+            self.dataReceived(hello)
+
+    def _shake_hands(self, data: bytes) -> bytes:
+        records = self._records
+        try:
+            if data:
+                self._connection.bio_write(data)
+            self._connection.do_handshake()
+        except SSL.WantReadError:
+            self._send_any(records.take_output())
+            return b""
+        except SSL.Error as error:
+            self._fail(error.with_traceback(None))
+            return b""
+        self._has_shaken_hands = True
+        self._read_with(records.decrypt)
+        self._send_any(records.open())
+        if self.disconnecting:
+            self._send_any(records.close())
+        if IHandshakeListener.providedBy(self.wrappedProtocol):
+            self.wrappedProtocol.handshakeCompleted()
+        return records.decrypt(b"")
+
+    # ---- out
+
+    def write(self, data: bytes) -> None:
+        if not self.disconnecting:
+            self._send_any(self._records.encrypt(data))
+
+    def writeSequence(self, data: Any) -> None:
+        self.write(b"".join(data))
+
+    def _send_any(self, output: bytes) -> None:
+        if output:
+            self._send(output)
+
+    # ---- the end
+
+    def loseConnection(self) -> None:
+        """Send a close_notify behind what was written, and close when the other end has done the same, or has closed.
+
+        An earlier close would answer its close_notify with a reset, which may destroy what it has not read yet.
+        """
+        if self.disconnecting:
+            return
+        self.disconnecting = True
+        if self._has_shaken_hands:
+            self._send_any(self._records.close())
+        elif not self._records.held:
+            self.abortConnection()
+
+    def abortConnection(self) -> None:
+        self._stop()
+        self.transport.abortConnection()
+
+    def _stopped(self, error: Exception) -> None:
+        if isinstance(error, SSL.ZeroReturnError):
+            # The requests in front of the close_notify are served first, as those in front of a FIN are.
+            self._read_with(_discard)
+            self.factory.reactor.callLater(0, self._close)
+        elif isinstance(error, RenegotiationError):
+            self._error = error
+            self.factory.complain(self.transport, str(error))
+            self.abortConnection()
+        else:
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        self._error = error
+        self._close()
+
+    def _close(self) -> None:
+        if self.connected:
+            self._send_any(self._records.close())
+            self._stop()
+            self.transport.loseConnection()
+
+    def _stop(self) -> None:
+        """Nothing more is decrypted or encrypted."""
+        self.disconnecting = True
+        self._hello = b""
+        self._records.let_go()
+        self._read_with(_discard)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        self._hello = None
+        self._stop()
+        self.connected = False
+        self._send = _discard
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
-        if self._has_received and not self._handshakeDone:
+        if self._is_greeted and not self._has_shaken_hands:
             self._log_failed_handshake()
-        super().connectionLost(reason)  # type: ignore[no-untyped-call]
+        super().connectionLost(Failure(self._error) if self._error else reason)  # type: ignore[no-untyped-call]
 
     def _log_failed_handshake(self) -> None:
-        failure: Any = self._reason
-        why = explained(failure.value) if failure else "the connection ended or timed out"
-        why = getattr(self._tlsConnection, "refusal", "") or why
+        why = self._connection.refusal or (
+            explained(self._error) if self._error else "the connection ended or timed out"
+        )
         if self._sent_proxy_header:
             why = "it sent a PROXY header, but its address is not in proxy_protocol_from"
         elif why in ("wrong version number", "http request", "packet length too long"):
             why += " (the client does not speak TLS)"
-        self._complain(f"TLS handshake failed: {why}")
-
-    def _complain(self, why: str) -> None:
-        peer = self.getPeer()  # type: ignore[no-untyped-call]
-        host, port = getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
-        self.factory.complaints.add(host, port, why)
+        self.factory.complain(self.transport, f"TLS handshake failed: {why}")
 
 
-class FramedTlsTransport(TlsTransport):
-    """Begins a TLS record with each length-prefixed frame. The records of one write still leave in one send.
-
-    Kazoo reads one frame and then waits on the socket, even if the rest of the record lies decrypted in its buffer.
-    Each write must begin with a frame. The text that answers a four-letter word reads as one very long frame.
-    """
-
-    _is_collecting = False
-
-    def write(self, data: bytes) -> None:
-        write_record = super().write
-        self._is_collecting = True
-        try:
-            start = 0
-            while start < len(data):
-                end = start + LENGTH_BYTES + int.from_bytes(data[start : start + LENGTH_BYTES])
-                write_record(data[start:end])  # type: ignore[no-untyped-call]
-                start = end
-        finally:
-            self._is_collecting = False
-        self._flushSendBIO()
-
-    def _flushSendBIO(self) -> None:
-        if self._is_collecting or self._tlsConnection is None:
-            return
-        pieces: list[bytes] = []
-        try:
-            while not pieces or len(pieces[-1]) == DRAIN_BYTES:
-                pieces.append(self._tlsConnection.bio_read(DRAIN_BYTES))
-        except SSL.WantReadError:
-            pass
-        if pieces:
-            transport: Any = self.transport
-            transport.write(b"".join(pieces))
+def _discard(_data: bytes) -> bytes:
+    return b""
 
 
 class Undecided(Protocol):
     """A connection to a port for TLS and plain connections, until its first byte says which it is."""
 
-    def __init__(self, factory: TlsFactory, address: Any) -> None:
+    transport: Any
+
+    def __init__(self, factory: TlsFactory) -> None:
         self._factory = factory
-        self._address = address
 
     def connectionMade(self) -> None:
+        filter_input(self.transport, self._consume)
         silent = self._factory.silent
         if len(silent) >= SILENT_CONNECTIONS:
             next(iter(silent)).give_up(f"it was the oldest of {SILENT_CONNECTIONS} connections that sent nothing")
@@ -141,20 +231,21 @@ class Undecided(Protocol):
     def give_up(self, why: str) -> None:
         """Close it."""
         self._forget()
-        self._factory.complaints.add(getattr(self._address, "host", ""), getattr(self._address, "port", 0), why)
-        transport: Any = self.transport
-        transport.abortConnection()
+        self._factory.complain(self.transport, why)
+        self.transport.abortConnection()
 
     def dataReceived(self, data: bytes) -> None:
+        if self._consume(data):
+            self.transport.protocol.dataReceived(data)
+
+    def _consume(self, data: bytes) -> bytes:
         self._forget()
-        transport: Any = self.transport
-        protocol = self._factory.protocol_for(self._address, is_tls=data[0] == HANDSHAKE_RECORD)
+        protocol = self._factory.protocol_for(self.transport.getPeer(), is_tls=data[0] == HANDSHAKE_RECORD)
         if protocol is None:
-            transport.abortConnection()
-            return
-        transport.protocol = protocol
-        protocol.makeConnection(transport)
-        protocol.dataReceived(data)
+            self.transport.abortConnection()
+            return b""
+        hand_over(self.transport, protocol)
+        return data
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._forget()
@@ -165,8 +256,8 @@ class Undecided(Protocol):
             timer.cancel()
 
 
-class TlsFactory(TLSMemoryBIOFactory):
-    """The server side of TLS around the protocols of another factory."""
+class TlsFactory(WrappingFactory):
+    """TLS around the protocols of another factory."""
 
     noisy = False
 
@@ -176,28 +267,48 @@ class TlsFactory(TLSMemoryBIOFactory):
         wrapped: Any,
         reactor: Reactor,
         *,
+        dials: bool = False,
         framed: bool = False,
         accepts_plain: bool = False,
         answer_plain: Callable[[bytes], bytes] = lambda _first_bytes: b"",
     ) -> None:
-        """`framed`: the wrapped protocol writes length-prefixed frames, and each is to be a record of its own.
+        """`dials`: this is the client side of TLS.
 
+        `framed`: the wrapped protocol writes length-prefixed frames, and each is to be a record of its own.
         `accepts_plain`: a connection that does not begin with a TLS handshake is served without TLS.
         `answer_plain`: what it returns for a connection's first bytes, if anything, is all that the connection gets.
         """
-        super().__init__(context, False, wrapped, reactor)
-        self.protocol = FramedTlsTransport if framed else TlsTransport
+        super().__init__(wrapped)  # type: ignore[no-untyped-call]
+        self._context = context
+        self.dials, self.framed = dials, framed
         self.reactor, self.answer_plain = reactor, answer_plain
-        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
+        self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
         #: With their timeouts, oldest first.
         self.silent: dict[Undecided, Any] = {}
-        self._accepts_plain = accepts_plain
+        self.accepts_plain = accepts_plain
 
     def buildProtocol(self, addr: Any) -> Any:
-        return Undecided(self, addr) if self._accepts_plain else self.protocol_for(addr, is_tls=True)
+        return Undecided(self) if self.accepts_plain else self.protocol_for(addr, is_tls=True)
 
     def protocol_for(self, address: Any, *, is_tls: bool) -> Any:
         """The protocol of a connection whose kind is known."""
-        factory: Any = super() if is_tls else self.wrappedFactory
-        return factory.buildProtocol(address)
+        protocol = self.wrappedFactory.buildProtocol(address)
+        return TlsTransport(self, protocol) if is_tls and protocol is not None else protocol
+
+    def new_connection(self) -> TlsConnection:
+        """From the current certificates."""
+        connection: TlsConnection
+        if self.dials:
+            connection = self._context.clientConnectionForTLS(None)
+            connection.set_connect_state()
+        else:
+            connection = self._context.serverConnectionForTLS(None)
+            connection.set_accept_state()
+        return connection
+
+    def complain(self, transport: Any, why: str) -> None:
+        """Log why a connection is closed."""
+        peer = transport.getPeer()
+        host = getattr(peer, "host", "a Unix socket")
+        self._complaints.add(host.removeprefix("::ffff:") if "." in host else host, getattr(peer, "port", 0), why)

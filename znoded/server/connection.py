@@ -30,8 +30,7 @@ from znoded.access.logins import has_required
 from znoded.access.tls import certificate_identities
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
-from znoded.net.polling import PolledServer
-from znoded.net.sender import PlainSender, Sender, sender_for
+from znoded.net.sender import DirectSender, Sender, sender_for
 from znoded.status.stats import RequestStats, ServerStats
 
 if TYPE_CHECKING:
@@ -291,8 +290,8 @@ class ClientConnection(Protocol):
 
     @property
     def client_has_closed(self) -> bool:
-        """Whether the client's close is the next thing to read. It costs a system call, and is never true with TLS."""
-        return isinstance(self.transport, PolledServer) and self.transport.peer_has_closed
+        """Whether the client's close is the next thing to read. It costs a system call, and misses a close_notify."""
+        return getattr(self.transport, "peer_has_closed", False)
 
     def close_when_answered(self) -> None:
         """For a drain: receive nothing more, and close if all whole requests that were received are answered."""
@@ -416,7 +415,7 @@ class ClientConnection(Protocol):
         """Keep what came while nothing is served, as long as it is not too much."""
         assert self.kept is not None
         self.kept += data
-        self._receive(self._sender.blocked and self.may_keep_more)  # TLS may bring more of what it had already
+        self._receive(self._sender.blocked and self.may_keep_more)
 
     @property
     def may_keep_more(self) -> bool:
@@ -496,7 +495,7 @@ class ClientConnection(Protocol):
             sender = connection._sender
             if (
                 0 < connection.out_bytes <= SMALL_OUTPUT_BYTES
-                and type(sender) is PlainSender
+                and type(sender) is DirectSender
                 and not sender.blocked
                 and connection.state is OPEN
             ):
@@ -504,7 +503,7 @@ class ClientConnection(Protocol):
                 outputs.append(b"".join(connection.out))
                 connection.out.clear()
                 connection.out_bytes = 0
-        PlainSender.send_each(senders, outputs)
+        DirectSender.send_each(senders, outputs)
 
     def _take_slice(self) -> bytes:
         count = size_bytes = 0
@@ -554,12 +553,12 @@ class ClientConnection(Protocol):
         senders, others = [], []
         for watcher in watchers:
             sender = watcher._sender
-            if type(sender) is PlainSender and not sender.blocked and not watcher.out and watcher.state is OPEN:
+            if type(sender) is DirectSender and not sender.blocked and not watcher.out and watcher.state is OPEN:
                 watcher.stats.packets_sent += 1
                 senders.append(sender)
             else:
                 others.append(watcher)
-        PlainSender.send_each(senders, [frame] * len(senders))
+        DirectSender.send_each(senders, [frame] * len(senders))
         return others
 
     def _check_output_limit(self) -> None:

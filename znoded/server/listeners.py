@@ -13,7 +13,7 @@ from twisted.internet.protocol import ServerFactory
 from znoded.access.tls import settings_of
 from znoded.config import ClientConfig
 from znoded.net.balancers import Balancers
-from znoded.net.listen import Listener, listen_all
+from znoded.net.listen import Listener, is_plain_socket, listen_all
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor_types import Reactor
 from znoded.net.tls import ReloadingContext
@@ -57,7 +57,7 @@ class Ports:
 
     def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
         """Decide who accepts at this listener."""
-        for port in listener.ports:
+        for port in listener.ports if is_plain_socket(listener.endpoint) else ():
             poller.take_over(port)
 
 

@@ -12,7 +12,7 @@ from twisted.internet.testing import StringTransport
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from znoded.net.rate_limited_log import PERIOD_S
-from znoded.net.sender import PlainSender
+from znoded.net.sender import DirectSender
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S
 from znoded.zab_raft.peers.gate import NOT_IN_A_CELL_YET, Gate
@@ -147,7 +147,7 @@ class PlainTransport(StringTransport):
 
 
 def test_a_socket_that_fails_ends_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("znoded.zab_raft.peers.outlet.sender_for", PlainSender)
+    monkeypatch.setattr("znoded.zab_raft.peers.outlet.sender_for", DirectSender)
     transport: Any = PlainTransport()  # type: ignore[no-untyped-call]
     out = Outlet(transport, 10)
     out.send(b"x")

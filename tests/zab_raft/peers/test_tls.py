@@ -16,6 +16,7 @@ from zope.interface import implementer
 
 from tests.server.test_tls import Authority
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce
+from znoded.net.tls import TlsConnection
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.wire import FrameKind
 
@@ -38,7 +39,7 @@ class Mutual:
         self.context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT)
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
-        return SSL.Connection(self.context, None)
+        return TlsConnection(self.context, None)
 
     serverConnectionForTLS = clientConnectionForTLS
 
@@ -61,7 +62,7 @@ def test_members_with_certificates_of_one_authority_connect(loop: Loop, member: 
     loop.run_until(lambda: ("closed", 2) in first.handler.events)
 
 
-def test_pushed_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_path: Path) -> None:
+def test_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_path: Path) -> None:
     secure = tls(tmp_path / "tls", Authority("cell"))
     first, second = member(1, tls=secure), member(2, tls=secure)
     connect(loop, first, second)
@@ -70,9 +71,8 @@ def test_pushed_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_p
     for reader in loop.reactor.getReaders():
         if isinstance(reader, Server):
             sockets.register(reader.getHandle(), select.POLLIN)
-    assert first.peers.send(2, FrameKind.TELL, b"alive")
     assert not sockets.poll(0)
-    first.peers.push()
+    assert first.peers.send(2, FrameKind.TELL, b"alive")
     assert sockets.poll(30_000)
     loop.run_until(lambda: second.handler.frames)
 

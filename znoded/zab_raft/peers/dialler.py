@@ -11,11 +11,11 @@ from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP
 from twisted.internet.error import ConnectionLost, TimeoutError
 from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreator
 from twisted.internet.protocol import Factory
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from znoded.config.addresses import split_address
 from znoded.net.reactor_types import Reactor
+from znoded.net.tls_transport import TlsFactory
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
@@ -43,7 +43,7 @@ def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> 
         if tls is None:
             connected: Deferred[Any] = endpoint.connect(factory)
         else:
-            connected = endpoint.connect(secured(tls, True, factory, reactor)).addCallback(_within)
+            connected = endpoint.connect(TlsFactory(tls, factory, reactor, dials=True)).addCallback(_within)
         return connected.addBoth(timeouts.ended, address, reactor.seconds())
 
     return connect
@@ -68,13 +68,6 @@ class ConnectTimeouts:
             if len(self._timeouts_s) > MAX_ADDRESSES:
                 del self._timeouts_s[next(iter(self._timeouts_s))]
         return result
-
-
-def secured(tls: Any, is_client: bool, factory: Any, reactor: Reactor) -> Any:
-    """A factory of TLS connections around the protocols of `factory`."""
-    wrapped = TLSMemoryBIOFactory(tls, is_client, factory, reactor)
-    wrapped.noisy = False
-    return wrapped
 
 
 def _within(connection: Any) -> Any:
