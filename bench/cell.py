@@ -8,8 +8,8 @@ from pathlib import Path
 
 from bench.driver import Relay
 from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError, four_letter_word
-from bench.znoded import Znoded
-from bench.zookeeper import HEAP_MB, ZooKeeper
+from bench.znoded import Znoded, quoted
+from bench.zookeeper import HEAP_MB, TLS_STORES, ZooKeeper
 
 MEMBERS = 3
 LEADS = b"Mode: leader"
@@ -22,9 +22,13 @@ class Cell:
     def __init__(self, members: Sequence[Server], relay: Relay | None = None) -> None:
         self.name = members[0].name
         self.knows_serializable = members[0].knows_serializable
-        self.ports = [member.client_port for member in members]
         self.members = members
         self.relay = relay
+
+    @property
+    def ports(self) -> list[int]:
+        """Where clients reach its members."""
+        return [port for member in self.members for port in member.ports]
 
     def start(self) -> None:
         """Return once every member serves clients, and one of them leads."""
@@ -48,9 +52,9 @@ class Cell:
 
     def follower_port(self) -> int:
         """Where clients reach a member that follows now."""
-        for port in self.ports:
-            if FOLLOWS in four_letter_word(port, b"srvr"):
-                return port
+        for member in self.members:
+            if FOLLOWS in four_letter_word(member.client_port, b"srvr"):
+                return member.ports[0]
         raise ServerError(f"no member of {self.name}'s cell is a follower")
 
     def stop(self) -> None:
@@ -85,7 +89,10 @@ class ZnodedMember(Znoded):
             for number, (client, peer) in enumerate(zip(self._client_ports, self._peer_ports, strict=True), 1)
         )
         listen = f'[cell]\nlisten = "tcp:{self.listen_port}:interface={LOOPBACK}"\n' if self.listen_port else ""
-        return f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}"
+        text = f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}"
+        if self.tls:
+            text += f"[cell.tls]\ncertificate = {quoted(self.tls.key_store)}\nca = {quoted(self.tls.ca)}\n"
+        return text
 
 
 class ZooKeeperMember(ZooKeeper):
@@ -100,7 +107,10 @@ class ZooKeeperMember(ZooKeeper):
 
     def configuration(self) -> str:
         (self.data_dir / "myid").write_text(f"{self._number}\n")
-        return f"{super().configuration()}initLimit=10\nsyncLimit=5\n{self._servers}"
+        text = f"{super().configuration()}initLimit=10\nsyncLimit=5\n{self._servers}"
+        if self.tls:
+            text += "sslQuorum=true\n" + TLS_STORES.format(prefix="ssl.quorum", tls=self.tls)
+        return text
 
 
 def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cell:

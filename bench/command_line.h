@@ -42,9 +42,14 @@ static inline void parse_addresses(const char *text, struct servers *servers) {
     }
 }
 
-/* Pairs of option and value: one of `numbers`, or --prefix. */
-static inline void parse_pairs(int count, char **words, const struct number *numbers, size_t number_count, const char **prefix) {
+/* Pairs of option and value: one of `numbers`, --prefix, or --certificate unless `certificate` is NULL. */
+static inline void parse_pairs(int count, char **words, const struct number *numbers, size_t number_count, const char **prefix,
+                               const char **certificate) {
     for (int i = 0; i < count; i += 2) {
+        if (certificate && !strcmp(words[i], "--certificate")) {
+            *certificate = words[i + 1];
+            continue;
+        }
         if (!strcmp(words[i], "--prefix")) {
             *prefix = words[i + 1];
             if (**prefix != '/' || strlen(*prefix) > PREFIX_BYTES_MOST) usage("--prefix has to be a path of at most 200 bytes");

@@ -5,16 +5,23 @@
  * The connections are spread over the addresses, one after the other.
  *
  * Modes
- *   fill       create the parent, its directories and --keys znodes (what get, set, mixed and fanout use); those that exist stay
+ *   fill       create the parent, its directories and --keys znodes (the keys of other modes); those that exist stay
  *   get        getData of keys at random
  *   set        setData of keys at random
  *   mixed      the share --reads of getData, the rest setData
  *   create     create new znodes, and delete them afterwards, unmeasured
+ *   multi      in turn: a multi of a check, 8 creates and a setData of a key, and a multi that deletes the 8
+ *   multi-read multiRead with a getData of each key
+ *   fill-list  create the parent and a znode with --keys children (what list and register use); those that exist stay
+ *   list       getChildren2 of that znode
+ *   register   in turn: create an ephemeral child of that znode, list the children, delete the child
  *   fanout     every connection but one watches one key, the last one changes it; a round ends when all watchers have the event
  *   sessions   open --connections new sessions, --depth of them at a time
  *   hold       open --connections sessions, print the line, and keep them alive until standard input ends
  *
- * Compiled with -DTLS, it speaks TLS on every connection.
+ * Compiled with -DTLS, it speaks TLS on every connection, and shows the --certificate if there is one.
+ *
+ * With --login 1 every session logs in as one digest user, and fill gives the keys an ACL for that user alone.
  *
  * With --serializable 1 every session asks znoded, by its own means, for reads that its member answers without asking the others.
  *
@@ -43,17 +50,21 @@ enum {
     EVENTS = 512,
     TICK_MS = 100,
     SILENCE_LIMIT_S = 60,
+    CYCLE_REQUESTS_MOST = 3,
+    MULTI_CREATES = 8,
+    PATH_BYTES_MOST = PREFIX_BYTES_MOST + 100,
     PATH_AT = 16, /* in a request frame: behind its length, xid, op and the path's length */
 };
 
-enum mode { FILL, GET, SET, MIXED, CREATE, FANOUT, SESSIONS, HOLD, MODES };
-static const char *const MODE_NAMES[MODES] = {"fill", "get", "set", "mixed", "create", "fanout", "sessions", "hold"};
+enum mode { FILL, GET, SET, MIXED, CREATE, MULTI, MULTI_READ, FILL_LIST, LIST, REGISTER, FANOUT, SESSIONS, HOLD, MODES };
+static const char *const MODE_NAMES[MODES] = {"fill", "get", "set", "mixed", "create", "multi", "multi-read",
+                                              "fill-list", "list", "register", "fanout", "sessions", "hold"};
 
 static struct {
     struct servers servers;
     enum mode mode;
-    double connections, depth, size, keys, seconds, warm_up, threads, reads, session_timeout_ms, serializable;
-    const char *prefix;
+    double connections, depth, size, keys, seconds, warm_up, threads, reads, session_timeout_ms, serializable, login;
+    const char *prefix, *certificate;
 } options = {.connections = 100, .depth = 1, .size = 100, .keys = 1000, .seconds = 5, .warm_up = 1, .threads = 1, .reads = 0.9,
              .session_timeout_ms = 30000, .prefix = "/bench"};
 
@@ -67,6 +78,9 @@ struct connection {
     int in_flight, oldest;   /* of sent_ns, a ring of `depth` */
     uint64_t *sent_ns;
     uint64_t pinged_ns;
+    int awaited_auths;
+    struct buffer cycle[CYCLE_REQUESTS_MOST]; /* the requests that it repeats, in the modes that have such */
+    int cycle_length, cycle_at;
     uint32_t created; /* znodes that create made and that are still there */
     struct buffer rest, out; /* the start of a frame whose end has not come; what the socket did not take */
 };
@@ -95,8 +109,9 @@ struct worker {
 
 static struct {
     struct buffer get, watch, set, create_key, delete_new, create_new;
-    struct buffer create_prefix, create_directory, create_parent, delete_parent;
+    struct buffer create_prefix, create_directory, create_parent, delete_parent, create_list, create_listed;
 } frames; /* requests made once; what varies is written over a copy */
+static char *value;
 static size_t prefix_bytes;
 static pthread_barrier_t all_workers;
 
@@ -109,19 +124,68 @@ static void make_frames(void) {
     snprintf(key, sizeof key, "%s/k0000000", directory);
     snprintf(parent, sizeof parent, "%s/c0000000-00000", options.prefix);
     snprintf(node, sizeof node, "%s/n0000000", parent);
-    char *value = calloc(1, (size_t)options.size + 1);
+    value = calloc(1, (size_t)options.size + 1);
     memset(value, 'x', (size_t)options.size);
     make_get(&frames.get, key, false);
     make_get(&frames.watch, key, true);
     make_set(&frames.set, key, value, ANY_VERSION);
-    make_create(&frames.create_key, key, value, PERSISTENT);
+    make_create_with_acl(&frames.create_key, key, value, PERSISTENT, options.login);
     make_create(&frames.create_prefix, options.prefix, "", PERSISTENT);
     make_create(&frames.create_directory, directory, "", PERSISTENT);
     make_create(&frames.create_parent, parent, "", PERSISTENT);
     make_create(&frames.create_new, node, value, PERSISTENT);
     make_delete(&frames.delete_new, node);
     make_delete(&frames.delete_parent, parent);
-    free(value);
+    snprintf(parent, sizeof parent, "%s/list", options.prefix);
+    snprintf(node, sizeof node, "%s/instance-0000000000", parent);
+    make_create(&frames.create_list, parent, "", PERSISTENT);
+    make_create(&frames.create_listed, node, "", PERSISTENT);
+}
+
+static void put_keyed_operation(struct buffer *b, int32_t op, uint32_t key) {
+    char path[PATH_BYTES_MOST];
+    snprintf(path, sizeof path, "%s/d%04u/k%07u", options.prefix, key / KEYS_PER_DIRECTORY, key);
+    put_operation(b, op, path);
+}
+
+static void make_multis(struct connection *c) {
+    struct buffer *adding = &c->cycle[c->cycle_length++], *removing = &c->cycle[c->cycle_length++];
+    begin_request(adding, OP_MULTI);
+    begin_request(removing, OP_MULTI);
+    put_operation(adding, OP_CHECK, options.prefix);
+    put_int(adding, ANY_VERSION);
+    for (int i = 0; i < MULTI_CREATES; i++) {
+        char path[PATH_BYTES_MOST];
+        snprintf(path, sizeof path, "%s/m%d-%d-%d", options.prefix, getpid(), c->number, i);
+        put_operation(adding, OP_CREATE, path);
+        put_creation(adding, value, PERSISTENT, false);
+        put_operation(removing, OP_DELETE, path);
+        put_int(removing, ANY_VERSION);
+    }
+    put_keyed_operation(adding, OP_SET_DATA, (uint32_t)c->number % (uint32_t)options.keys);
+    put_text(adding, value);
+    put_int(adding, ANY_VERSION);
+    end_multi(adding);
+    end_multi(removing);
+}
+
+static void make_multi_read(struct connection *c) {
+    struct buffer *reading = &c->cycle[c->cycle_length++];
+    begin_request(reading, OP_MULTI_READ);
+    for (uint32_t key = 0; key < options.keys; key++) {
+        put_keyed_operation(reading, OP_GET_DATA, key);
+        put_boolean(reading, false);
+    }
+    end_multi(reading);
+}
+
+static void make_listing(struct connection *c) {
+    char list[PATH_BYTES_MOST], own[PATH_BYTES_MOST];
+    snprintf(list, sizeof list, "%s/list", options.prefix);
+    snprintf(own, sizeof own, "%s/list/e%d-%d", options.prefix, getpid(), c->number);
+    if (options.mode == REGISTER) make_create(&c->cycle[c->cycle_length++], own, "", EPHEMERAL);
+    make_list(&c->cycle[c->cycle_length++], list);
+    if (options.mode == REGISTER) make_delete(&c->cycle[c->cycle_length++], own);
 }
 
 /* Appends a copy of a request under the connection's next xid. Returns where its path goes on behind the prefix. */
@@ -209,17 +273,39 @@ static void on_session(struct worker *w, struct connection *c, const uint8_t *pa
     if (payload_bytes < CONNECT_REPLY_BYTES - 1 || load_int(payload + 4) <= 0) die("load: the server refused a session");
     c->has_session = true;
     c->pinged_ns = now;
-    if (options.serializable) put_serializable_reads(&c->out);
-    else on_open(w, c, now);
+    if (options.login) put_auth(&c->out, "digest", "bench:secret"), c->awaited_auths++;
+    if (options.serializable) put_serializable_reads(&c->out), c->awaited_auths++;
+    if (!c->awaited_auths) on_open(w, c, now);
 }
 
 static void on_auth(struct worker *w, struct connection *c, const uint8_t *payload, uint64_t now) {
-    if (load_int(payload + 12)) die("load: the server knows no serializable reads");
-    on_open(w, c, now);
+    bool is_last = --c->awaited_auths == 0;
+    if (load_int(payload + 12))
+        die(options.serializable && is_last ? "load: the server knows no serializable reads" : "load: the server refused the login");
+    if (is_last) on_open(w, c, now);
 }
 
-static void on_reply(struct worker *w, struct connection *c, const uint8_t *payload, uint64_t now) {
+/* The first error among the results of a multi or multiRead, or 0. The header of the reply does not tell. */
+static int32_t error_in_results(const uint8_t *results, size_t count) {
+    for (size_t at = 0; at + MULTI_HEADER_BYTES <= count;) {
+        int32_t op = load_int(results + at);
+        if (results[at + 4]) return 0;
+        at += MULTI_HEADER_BYTES;
+        if (op == OP_ERROR || op == OP_CREATE || op == OP_GET_DATA) {
+            if (at + 4 > count) break;
+            int32_t error_or_length = load_int(results + at);
+            if (op == OP_ERROR && error_or_length) return error_or_length;
+            at += 4 + (size_t)(error_or_length > 0 ? error_or_length : 0);
+        }
+        if (op == OP_SET_DATA || op == OP_GET_DATA) at += STAT_BYTES;
+    }
+    die("load: the results of a multi have no end");
+}
+
+static void on_reply(struct worker *w, struct connection *c, const uint8_t *payload, size_t payload_bytes, uint64_t now) {
     int32_t xid = load_int(payload), error = load_int(payload + 12);
+    if (!error && !c->closing && (options.mode == MULTI || options.mode == MULTI_READ))
+        error = error_in_results(payload + REPLY_HEADER_BYTES, payload_bytes - REPLY_HEADER_BYTES);
     if (xid != c->xid - c->in_flight + 1) die("load: a reply came out of order");
     if (options.mode != FANOUT) record(w, c->sent_ns[c->oldest], now);
     c->oldest = (c->oldest + 1) % (int)options.depth;
@@ -242,7 +328,7 @@ static void on_frame(struct worker *w, struct connection *c, const uint8_t *payl
     } else if (xid == AUTH_XID) {
         on_auth(w, c, payload, now);
     } else if (xid != PING_XID) {
-        on_reply(w, c, payload, now);
+        on_reply(w, c, payload, payload_bytes, now);
     }
 }
 
@@ -407,6 +493,28 @@ static bool fill_request(struct worker *w, struct connection *c) {
     return true;
 }
 
+static bool list_request(struct worker *w, struct connection *c) {
+    if (w->index || c != w->connections || !once(c)) return false;
+    append(c, &frames.create_list);
+    return true;
+}
+
+static bool listed_request(struct worker *w, struct connection *c) {
+    if (w->next_key >= options.keys) return false;
+    store_digits(append(c, &frames.create_listed) + strlen("/list/instance-"), 10, w->next_key);
+    w->next_key += (uint32_t)options.threads;
+    return true;
+}
+
+static bool cycle_request(struct worker *w, struct connection *c) {
+    (void)w;
+    append(c, &c->cycle[c->cycle_at]);
+    c->cycle_at = (c->cycle_at + 1) % c->cycle_length;
+    return true;
+}
+
+static bool rest_of_cycle_request(struct worker *w, struct connection *c) { return c->cycle_at && cycle_request(w, c); }
+
 static bool parent_request(struct worker *w, struct connection *c) {
     (void)w;
     if (!once(c)) return false;
@@ -457,15 +565,22 @@ static void run_create(struct worker *w) {
     run_phase(w, delete_request, UINT64_MAX);
 }
 
-static void run_fill(struct worker *w) {
+/* Each connection ends its last cycle, unmeasured, so that the tree is left as it was. */
+static void run_cycles(struct worker *w, void (*make_cycle)(struct connection *)) {
+    for (int i = 0; i < w->connection_count; i++) make_cycle(&w->connections[i]);
+    run_steady(w, cycle_request);
+    run_phase(w, rest_of_cycle_request, UINT64_MAX);
+}
+
+static void run_fill(struct worker *w, source *parents, source *children) {
     w->tolerated_error = ERROR_NODE_EXISTS;
     run_phase(w, prefix_request, UINT64_MAX);
     w->next_key = 0;
-    run_phase(w, directory_request, UINT64_MAX);
+    run_phase(w, parents, UINT64_MAX);
     pthread_barrier_wait(&all_workers);
     w->next_key = (uint32_t)w->index;
     begin_measure(w, 0, 0);
-    run_phase(w, fill_request, UINT64_MAX);
+    run_phase(w, children, UINT64_MAX);
     end_measure(w);
 }
 
@@ -537,11 +652,15 @@ static void *run_worker(void *argument) {
     open_sessions(w);
     pthread_barrier_wait(&all_workers);
     switch (options.mode) {
-    case FILL: run_fill(w); break;
+    case FILL: run_fill(w, directory_request, fill_request); break;
+    case FILL_LIST: run_fill(w, list_request, listed_request); break;
     case GET: run_steady(w, get_request); break;
     case SET: run_steady(w, set_request); break;
     case MIXED: run_steady(w, mixed_request); break;
     case CREATE: run_create(w); break;
+    case MULTI: run_cycles(w, make_multis); break;
+    case MULTI_READ: run_cycles(w, make_multi_read); break;
+    case LIST: case REGISTER: run_cycles(w, make_listing); break;
     case FANOUT: run_fanout(w); break;
     case HOLD: run_hold(w); break;
     case SESSIONS: case MODES: break;
@@ -599,9 +718,11 @@ static int report(struct worker **workers) {
 
 _Noreturn static void usage(const char *why) {
     fprintf(stderr,
-            "load: %s\nusage: load HOST:PORT[,HOST:PORT...] fill|get|set|mixed|create|fanout|sessions|hold [--connections 100] [--depth 1] [--size 100]\n"
+            "load: %s\nusage: load HOST:PORT[,HOST:PORT...]\n"
+            "    fill|get|set|mixed|create|multi|multi-read|fill-list|list|register|fanout|sessions|hold\n"
+            "    [--connections 100] [--depth 1] [--size 100]\n"
             "    [--keys 1000] [--seconds 5] [--warm-up 1] [--threads 1] [--reads 0.9] [--session-timeout-ms 30000] [--prefix /bench]\n"
-            "    [--serializable 0]\n",
+            "    [--serializable 0] [--login 0] [--certificate FILE]\n",
             why);
     exit(2);
 }
@@ -613,13 +734,13 @@ static void parse_options(int argc, char **argv) {
         {"--seconds", &options.seconds, 0.1, 86400},         {"--warm-up", &options.warm_up, 0, 86400},
         {"--threads", &options.threads, 1, 64},              {"--reads", &options.reads, 0, 1},
         {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},
-        {"--serializable", &options.serializable, 0, 1},
+        {"--serializable", &options.serializable, 0, 1},     {"--login", &options.login, 0, 1},
     };
     if (argc < 3 || argc % 2 == 0) usage("an address, a mode and pairs of option and value");
     parse_addresses(argv[1], &options.servers);
     for (options.mode = 0; options.mode < MODES && strcmp(argv[2], MODE_NAMES[options.mode]); options.mode++) {}
     if (options.mode == MODES) usage("an unknown mode");
-    parse_pairs(argc - 3, argv + 3, numbers, sizeof numbers / sizeof *numbers, &options.prefix);
+    parse_pairs(argc - 3, argv + 3, numbers, sizeof numbers / sizeof *numbers, &options.prefix, &options.certificate);
     if (options.threads > options.connections) usage("more threads than connections");
     if ((options.mode == FANOUT || options.mode == HOLD) && options.threads > 1) usage("fanout and hold take one thread");
     if (options.mode == FANOUT && options.connections < 2) usage("fanout takes two connections at least");
@@ -628,7 +749,7 @@ static void parse_options(int argc, char **argv) {
 int main(int argc, char **argv) {
     parse_options(argc, argv);
     make_frames();
-    transport_init();
+    transport_init(options.certificate);
     make_room_for_files((int)options.connections);
     int threads = (int)options.threads;
     struct worker *workers[64];

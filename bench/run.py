@@ -2,6 +2,8 @@
 
     python -m bench              every closed-loop and open-loop workload, five rounds of each server in turn
     python -m bench --cell       the same for a cell of three members beside an ensemble of three servers
+    python -m bench --traffic    what applications send: ACLs, lists, multis, large values, mutual TLS
+    python -m bench --distant    linearizable reads of members that are 1 ms and 10 ms apart
     python -m bench --memory     memory: a million znodes, a restart, pauses beside checkpoints, idle sessions
 
 Both servers run on this machine and on one disk, and only one is under load at a time. Rounds that do not count
@@ -35,7 +37,17 @@ from bench.memory import measure_memory, memory_table
 from bench.open_loop import CELL_OPEN_LOOPS, OPEN_LOOPS, SETTINGS, OpenLoop, open_loop_table
 from bench.server import Server, ServerError, Tls
 from bench.table import table
-from bench.workloads import CELL_WORKLOADS, JVM_WARM_UP, WORKLOADS, Workload
+from bench.workloads import (
+    CELL_WORKLOADS,
+    CLOSED_LOOPS,
+    DISTANT_READS,
+    JVM_WARM_UP,
+    TRAFFIC,
+    WORKLOADS,
+    Data,
+    Workload,
+    needs_cell,
+)
 from bench.znoded import Znoded
 from bench.zookeeper import HEAP_MB, ZooKeeper
 from znoded.testing.certificates import make_certificates
@@ -48,6 +60,7 @@ VALUE_BYTES = 100
 MEMORY_ZNODES = 1_000_000
 MEMORY_SESSIONS = 10_000
 CEILING_S = 0.5
+WARM_UP_CONNECTIONS = 20
 #: The driver takes no shorter time.
 MIN_RUN_S = 0.1
 
@@ -78,14 +91,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description="Measure znoded, and ZooKeeper beside it.")
-    parser.add_argument("--memory", action="store_true", help="measure memory, restarts and pauses instead of speed")
-    parser.add_argument("--cell", action="store_true", help="measure the speed of cells of three instead of one server")
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--memory", action="store_true", help="measure memory, restarts and pauses instead of speed")
+    what.add_argument("--cell", action="store_true", help="measure the speed of cells of three instead of one server")
+    what.add_argument("--traffic", action="store_true", help="measure ACLs, lists, multis, large values and mutual TLS")
+    what.add_argument("--distant", action="store_true", help="measure linearizable reads between distant members")
     parser.add_argument("--zookeeper-jars", type=Path, help="folder that holds zookeeper-3.9.5.jar and what it needs")
     parser.add_argument("--fetch", action="store_true", help="fetch the jars (about 450 MB, once) when there are none")
     parser.add_argument(
         "--only",
         action="append",
-        choices=[w.name for w in (*WORKLOADS, *CELL_WORKLOADS)] + [w.name for w in (*OPEN_LOOPS, *CELL_OPEN_LOOPS)],
+        choices=[w.name for w in CLOSED_LOOPS] + [w.name for w in (*OPEN_LOOPS, *CELL_OPEN_LOOPS)],
         help="measure this workload only; may be repeated",
     )
     parser.add_argument("--closed-loop", action="store_true", help="leave out the open-loop workloads")
@@ -108,26 +124,22 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument("--directory", type=Path, default=CACHE, help="where the servers keep their data meanwhile")
     parser.add_argument("--json", type=Path, default=CACHE / "results.json", help="file for every figure")
-    options = parser.parse_args(arguments)
-    if options.memory and options.cell:
-        parser.error("--memory measures single servers: leave out --cell")
-    for name in options.only or ():
-        if name.startswith("cell-") != options.cell:
-            parser.error(f"--only {name}: {'leave out' if options.cell else 'add'} --cell")
-    return options
+    return parser.parse_args(arguments)
 
 
-def make_servers(
-    directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, tls: bool = False
-) -> list[Server]:
+def chosen_workloads(options: argparse.Namespace) -> tuple[Sequence[Workload], Sequence[OpenLoop]]:
+    if options.only:
+        closed = [each for each in CLOSED_LOOPS if each.name in options.only]
+        return closed, [each for each in (*OPEN_LOOPS, *CELL_OPEN_LOOPS) if each.name in options.only]
+    if options.traffic or options.distant:
+        return TRAFFIC if options.traffic else DISTANT_READS, ()
+    return (CELL_WORKLOADS, CELL_OPEN_LOOPS) if options.cell else (WORKLOADS, OPEN_LOOPS)
+
+
+def make_servers(directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int) -> list[Server]:
     servers: list[Server] = [Znoded(directory / "znoded", next(ports), admin_port=next(ports))]
     if jars is not None:
         servers.append(ZooKeeper(jars, directory / "zookeeper", next(ports), heap_mb))
-    if tls:
-        made, key_store = make_certificates(directory), directory.resolve() / "server.pem"
-        key_store.write_bytes(made.server_key.read_bytes() + made.server_certificate.read_bytes())
-        for server in servers:
-            server.tls = Tls(next(ports), key_store)
     return servers
 
 
@@ -140,17 +152,32 @@ def make_cells(
     return cells
 
 
+def members_of(server: Measured) -> Sequence[Server]:
+    return server.members if isinstance(server, Cell) else [server]
+
+
+def give_tls(servers: Sequence[Measured], directory: Path, ports: Iterator[int]) -> None:
+    made, key_store = make_certificates(directory), directory / "server.pem"
+    key_store.write_bytes(made.server_key.read_bytes() + made.server_certificate.read_bytes())
+    for server in servers:
+        for member in members_of(server):
+            member.tls = Tls(next(ports), key_store, made.ca_certificate)
+
+
 @contextmanager
 def scratch_servers(
     make: Callable[[Path, Iterator[int], Path | None, int], Sequence[M]],
     jars: Path | None,
     options: argparse.Namespace,
     heap_mb: int = HEAP_MB,
+    tls: bool = False,
 ) -> Iterator[tuple[Sequence[M], int]]:
     """Servers with empty directories, not started yet, and a spare port. They are stopped and removed at the end."""
     with tempfile.TemporaryDirectory(dir=options.directory, prefix="run-") as scratch:
         ports = count(options.port)
         servers = make(Path(scratch), ports, jars, heap_mb)
+        if tls:
+            give_tls(servers, Path(scratch).resolve(), ports)
         try:
             yield servers, next(ports)
         finally:
@@ -174,21 +201,22 @@ def measure_workloads(jars: Path | None, options: argparse.Namespace, report: di
 
     Those over TLS, those through a relay and each open-loop one have new servers.
     """
-    make: Callable[..., Sequence[Measured]] = make_cells if options.cell else make_servers
-    closed, open_loops = (CELL_WORKLOADS, CELL_OPEN_LOOPS) if options.cell else (WORKLOADS, OPEN_LOOPS)
-    chosen = (each for each in closed if not options.only or each.name in options.only)
-    for (tls, relayed), workloads in groupby(chosen, lambda each: (each.tls, each.round_trip_ms > 0)):
+    make: Callable[..., Sequence[Measured]]
+    closed, open_loops = chosen_workloads(options)
+    groups = groupby(closed, lambda each: (needs_cell(each.name), each.tls, each.round_trip_ms > 0))
+    for (is_cell, tls, relayed), workloads in groups:
         if tls and not options.only and not tls_driver_builds():
             continue
-        make_these = partial(make, relayed=relayed) if options.cell else partial(make, tls=tls)
-        with scratch_servers(make_these, jars, options) as (servers, null_port):
+        make = partial(make_cells, relayed=relayed) if is_cell else make_servers
+        with scratch_servers(make, jars, options, tls=tls) as (servers, null_port):
             report.setdefault("speed", []).extend(measure_speed(servers, list(workloads), null_port, options))
     if "speed" in report:
         print(speed_table(report["speed"]), flush=True)
     if options.closed_loop:
         return
     settings = {name: value for name in SETTINGS if (value := getattr(options, name)) is not None}
-    for workload in (replace(each, **settings) for each in open_loops if not options.only or each.name in options.only):
+    for workload in (replace(each, **settings) for each in open_loops):
+        make = make_cells if needs_cell(workload.name) else make_servers
         with scratch_servers(make, jars, options, workload.heap_mb) as (servers, _):
             report.setdefault("open_loop", []).append(measure_open_loop(servers, workload, options))
     if "open_loop" in report:
@@ -237,18 +265,19 @@ def measure_open_loop(servers: Sequence[Measured], workload: OpenLoop, options: 
 def measure_speed(
     servers: Sequence[Measured], workloads: Sequence[Workload], null_port: int, options: argparse.Namespace
 ) -> list[dict[str, Any]]:
-    """For each workload: the runs of each server by name, and the driver's ceiling. All or none of them use TLS."""
-    tls = workloads[0].tls
+    """For each workload: the runs of each server by name, and the driver's ceiling."""
+    warm_up = jvm_warm_up(workloads)
     for server in servers:
         say(f"starting {server.name}")
         server.start()
-        load(server.ports, "fill", tls, size=value_bytes(options), depth=16)
+        for data in dict.fromkeys(each.data for each in (*warm_up, *workloads)):
+            fill(server, data, options)
     jvms = [server for server in servers if server.name == ZooKeeper.name]
     for jvm in jvms if options.jvm_warm_up else ():
         say(f"warming {jvm.name}")
-        step_s = max(options.jvm_warm_up / len(JVM_WARM_UP), MIN_RUN_S)
-        for step in JVM_WARM_UP:
-            run_on(replace(step, tls=tls), lasting(step_s, options), jvm)
+        step_s = max(options.jvm_warm_up / len(warm_up), MIN_RUN_S)
+        for step in warm_up:
+            run_on(step, lasting(step_s, options), jvm)
     measured = []
     for workload in workloads:
         run = partial(run_on, workload, options)
@@ -266,9 +295,32 @@ def measure_speed(
     return measured
 
 
+def jvm_warm_up(workloads: Sequence[Workload]) -> Sequence[Workload]:
+    """For application traffic, these workloads themselves, each with enough connections to keep the server busy."""
+    if not any(each.data for each in workloads):
+        return JVM_WARM_UP
+    return [replace(each, connections=max(each.connections, WARM_UP_CONNECTIONS), at=None) for each in workloads]
+
+
+def fill(server: Measured, data: Data | None, options: argparse.Namespace) -> None:
+    mode, login = (data.mode, data.is_private) if data else ("fill", False)
+    tls = members_of(server)[0].tls
+    load(server.ports, mode, tls is not None, connections=10, depth=16, login=int(login), **where(data, tls, options))
+
+
+def where(data: Data | None, tls: Tls | None, options: argparse.Namespace) -> dict[str, float | str]:
+    """The driver's options that are the same for filling and for measuring."""
+    found: dict[str, float | str] = {"size": value_bytes(options)}
+    if data:
+        found |= {"prefix": data.prefix, "keys": data.keys, "size": data.size_bytes or found["size"]}
+    if tls:
+        found["certificate"] = str(tls.key_store)
+    return found
+
+
 def measure_ceiling(workload: Workload, port: int, options: argparse.Namespace) -> Result | None:
-    """A run against the null server, which knows no TLS, no locks and no other members."""
-    if workload.tls or workload.mode == "lock" or workload.round_trip_ms:
+    """A run against the null server, which knows no application traffic, no locks and no other members."""
+    if workload.data or workload.mode == "lock" or workload.round_trip_ms:
         return None
     with NullServer(port, value_bytes(options)):
         return run_workload([port], workload, lasting(CEILING_S, options))
@@ -288,15 +340,20 @@ def run_on(workload: Workload, options: argparse.Namespace, server: Measured) ->
         if server.relay:
             server.relay.delay(workload.round_trip_ms)
         if workload.at:
-            ports = [server.leader().client_port if workload.at == "leader" else server.follower_port()]
-    result = run_workload(ports, workload, options, workload.serializable and server.knows_serializable)
+            ports = server.leader().ports if workload.at == "leader" else [server.follower_port()]
+    serializable = workload.serializable and server.knows_serializable
+    result = run_workload(ports, workload, options, serializable, members_of(server)[0].tls)
     if workload.mode == "set" and result["requests"] and result["p50_ms"] < workload.round_trip_ms:
         raise ServerError(f"{server.name} bypasses the relay: {workload.title} took {result['p50_ms']} ms")
     return result
 
 
 def run_workload(
-    ports: list[int], workload: Workload, options: argparse.Namespace, serializable: bool = False
+    ports: list[int],
+    workload: Workload,
+    options: argparse.Namespace,
+    serializable: bool = False,
+    tls: Tls | None = None,
 ) -> Result:
     timing = {"seconds": options.seconds, "warm_up": options.warm_up} if workload.timed else {}
     if workload.mode == "lock":
@@ -305,37 +362,40 @@ def run_workload(
     return load(
         ports,
         workload.mode,
-        workload.tls,
+        tls is not None,
         connections=workload.connections,
         depth=workload.depth,
-        size=value_bytes(options),
         threads=threads,
         serializable=int(serializable),
+        login=int(workload.data is not None),
+        **where(workload.data, tls, options),
         **timing,
     )
 
 
 def speed_table(measured: Sequence[dict[str, Any]]) -> str:
-    """Medians over the rounds. The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios."""
-    rows = [
-        ["workload", "znoded", "ZooKeeper", "ratio", "range", "goal"]
-        + [f"{quantile}, {name}" for quantile in ("p50", "p99") for name in ("znoded", "ZooKeeper")]
-        + ["driver's ceiling"]
+    """Medians over the rounds, in the form of docs/performance.md. A column that is empty is left out.
+
+    The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios.
+    """
+    rows = [["workload", "p50, ms", "p99, ms", "znoded", "ZooKeeper", "ratio", "range", "goal", "driver's ceiling"]]
+    for is_cell, group in groupby(measured, lambda one: needs_cell(one["workload"])):
+        rows.append(["**Three servers**" if is_cell else "**One server**", *[""] * (len(rows[0]) - 1)])
+        rows += map(speed_row, group)
+    columns = [column for column in zip(*rows, strict=True) if any(column[1:])]
+    return table(list(zip(*columns, strict=True)))
+
+
+def speed_row(one: dict[str, Any]) -> list[str]:
+    both = [one["runs"].get(name, []) for name in ("znoded", "ZooKeeper")]
+    return [
+        one["title"],
+        *(" / ".join(filter(None, medians(both, figure, "{:.2f}"))) for figure in ("p50_ms", "p99_ms")),
+        *medians(both, "requests_per_s", "{:,.0f}/s"),
+        *ratio_and_range(*([run["requests_per_s"] for run in runs] for runs in both)),
+        f"{one['goal']:.1f}" if one["goal"] else "",
+        f"{one['ceiling']['requests_per_s']:,.0f}/s" if one["ceiling"] else "",
     ]
-    for one in measured:
-        both = [one["runs"].get(name, []) for name in ("znoded", "ZooKeeper")]
-        rows.append(
-            [
-                one["title"],
-                *medians(both, "requests_per_s", "{:,.0f}/s"),
-                *ratio_and_range(*([run["requests_per_s"] for run in runs] for runs in both)),
-                f"{one['goal']:.1f}" if one["goal"] else "",
-                *medians(both, "p50_ms", "{:.2f} ms"),
-                *medians(both, "p99_ms", "{:.2f} ms"),
-                f"{one['ceiling']['requests_per_s']:,.0f}/s" if one["ceiling"] else "",
-            ]
-        )
-    return table(rows)
 
 
 def medians(both: list[list[Result]], figure: str, form: str) -> list[str]:

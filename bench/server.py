@@ -24,10 +24,11 @@ class ServerError(Exception):
 
 
 class Tls(NamedTuple):
-    """A second client port, and the PEM file with its key and certificate. Clients show no certificate."""
+    """Mutual TLS on a second client port, and between members. All show the key and certificate in `key_store`."""
 
     port: int
     key_store: Path
+    ca: Path
 
 
 class Server:

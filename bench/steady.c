@@ -287,7 +287,7 @@ static void parse_options(int argc, char **argv) {
     };
     if (argc < 2 || argc % 2) usage("an address and pairs of option and value");
     parse_addresses(argv[1], &options.servers);
-    parse_pairs(argc - 2, argv + 2, numbers, sizeof numbers / sizeof *numbers, &options.prefix);
+    parse_pairs(argc - 2, argv + 2, numbers, sizeof numbers / sizeof *numbers, &options.prefix, NULL);
     options.sessions = floor(options.sessions), options.watches = floor(options.watches);
     if (options.hot_interval && (!options.watches || options.hot_interval < 0.1)) usage("--hot-interval takes a watch, and 0.1 at least");
     workers = (int)ceil(options.sessions / options.sessions_per_process);

@@ -12,7 +12,10 @@
 
 typedef int transport;
 
-static inline void transport_init(void) {}
+static inline void transport_init(const char *certificate) {
+    if (certificate) die("a certificate needs a driver that is compiled with -DTLS");
+}
+
 static inline transport transport_open(int fd) { return fd; }
 static inline ssize_t transport_send(transport t, const uint8_t *bytes, size_t count) { return send(t, bytes, count, MSG_NOSIGNAL); }
 static inline ssize_t transport_recv(transport t, uint8_t *bytes, size_t room) { return recv(t, bytes, room, 0); }
@@ -28,14 +31,18 @@ typedef SSL *transport;
 
 static SSL_CTX *tls_context;
 
-/* One version and one cipher suite, so that all servers do the same work. The server's certificate is not checked. */
-static inline void transport_init(void) {
+/* One version and one cipher suite, so that all servers do the same work. The server's certificate is not checked.
+   `certificate` is a PEM file with the client's key and certificate, or NULL. */
+static inline void transport_init(const char *certificate) {
     signal(SIGPIPE, SIG_IGN);
     tls_context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_min_proto_version(tls_context, TLS1_3_VERSION);
     SSL_CTX_set_ciphersuites(tls_context, "TLS_AES_128_GCM_SHA256");
     SSL_CTX_set_mode(tls_context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_read_ahead(tls_context, 1); /* one system call for a record, not two */
+    if (certificate && (SSL_CTX_use_certificate_chain_file(tls_context, certificate) != 1 ||
+                        SSL_CTX_use_PrivateKey_file(tls_context, certificate, SSL_FILETYPE_PEM) != 1))
+        die("--certificate has to be a PEM file with a key and its certificate");
 }
 
 /* The first send begins the handshake. */

@@ -11,11 +11,16 @@
 #include <time.h>
 
 enum {
+    OP_ERROR = -1, /* in a multi: the result of an operation that failed, and the end */
     OP_CREATE = 1,
     OP_DELETE = 2,
     OP_GET_DATA = 4,
     OP_SET_DATA = 5,
     OP_PING = 11,
+    OP_GET_CHILDREN2 = 12,
+    OP_CHECK = 13,
+    OP_MULTI = 14,
+    OP_MULTI_READ = 22,
     OP_AUTH = 100,
     OP_SET_WATCHES = 101,
     OP_CLOSE_SESSION = -11,
@@ -25,6 +30,7 @@ enum {
     SET_WATCHES_XID = -8,
     STAT_BYTES = 68,
     REPLY_HEADER_BYTES = 16, /* int xid, long zxid, int err */
+    MULTI_HEADER_BYTES = 9,  /* int op, boolean done, int err */
     CONNECT_REPLY_BYTES = 37,
     SCRATCH_BYTES = 1 << 20, /* one read; also the longest frame understood */
 };

@@ -26,6 +26,7 @@ TLS_CONFIGURATION = """\
 [client.tls]
 listen = ["tcp:{port}:interface={loopback}"]
 certificate = {key_store}
+client_ca = {ca}
 """
 
 
@@ -62,16 +63,21 @@ class Znoded(Server):
     def configuration(self) -> str:
         """The text of its configuration file."""
         text = CONFIGURATION.format(
-            data_dir=json.dumps(str(self.data_dir)),
+            data_dir=quoted(self.data_dir),
             client_port=self.client_port,
             admin_port=self.admin_port,
             loopback=LOOPBACK,
             limits=self.limits,
         )
         if self.tls:
-            key_store = json.dumps(str(self.tls.key_store))
-            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=key_store, loopback=LOOPBACK)
+            key_store, ca = quoted(self.tls.key_store), quoted(self.tls.ca)
+            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=key_store, ca=ca, loopback=LOOPBACK)
         return text
+
+
+def quoted(path: Path) -> str:
+    """As a TOML string."""
+    return json.dumps(str(path))
 
 
 def twistd() -> str:

@@ -38,9 +38,13 @@ TLS_CONFIGURATION = """\
 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
 secureClientPort={port}
 secureClientPortAddress={loopback}
-ssl.keyStore.location={key_store}
-ssl.keyStore.type=PEM
-ssl.clientAuth=none
+ssl.clientAuth=need
+"""
+TLS_STORES = """\
+{prefix}.keyStore.location={tls.key_store}
+{prefix}.keyStore.type=PEM
+{prefix}.trustStore.location={tls.ca}
+{prefix}.trustStore.type=PEM
 """
 
 
@@ -78,7 +82,8 @@ class ZooKeeper(Server):
         """The text of its configuration file."""
         text = CONFIGURATION.format(data_dir=self.data_dir, port=self.client_port, loopback=LOOPBACK)
         if self.tls:
-            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=self.tls.key_store, loopback=LOOPBACK)
+            text += TLS_CONFIGURATION.format(port=self.tls.port, loopback=LOOPBACK)
+            text += TLS_STORES.format(prefix="ssl", tls=self.tls)
         return text
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from bench.cell import znoded_cell, zookeeper_cell
 from bench.run import main
-from bench.workloads import CELL_WORKLOADS, WORKLOADS
+from bench.workloads import CELL_WORKLOADS, CLOSED_LOOPS, needs_cell
 from znoded.config import load_toml
 
 FIRST_PORT = 25_900
@@ -63,8 +63,9 @@ def test_relayed_servers_of_an_ensemble_know_only_their_own_quorum_port(tmp_path
 
 
 def test_workloads_of_one_server_and_of_cells_have_names_of_their_own() -> None:
-    names = [workload.name for workload in (*WORKLOADS, *CELL_WORKLOADS)]
+    names = [workload.name for workload in CLOSED_LOOPS]
     assert len(set(names)) == len(names)
+    assert all(needs_cell(workload.name) for workload in CELL_WORKLOADS)
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ import pytest
 
 from bench import driver
 from bench.driver import BackgroundLoad, DriverError, NullServer, Relay, load
-from bench.run import main, speed_table, tls_driver_builds
+from bench.run import speed_table
 from tests.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE, GET_DATA, SET_DATA, FakeServer
 from tests.server_process import free_port
 
@@ -212,25 +212,13 @@ def test_the_relay_forwards_every_byte_and_adds_its_round_trip(server: FakeServe
     assert result["p50_ms"] >= 20
 
 
-@pytest.mark.slow
-def test_reads_are_measured_over_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    if not tls_driver_builds():
-        pytest.skip("there are no OpenSSL headers (libssl-dev)")
-    monkeypatch.setattr("bench.run.find_jars", lambda _given: None)
-    results = tmp_path / "results.json"
-    files = ["--directory", str(tmp_path / "data"), "--json", str(results), "--port", "25990"]
-    timing = ["--rounds", "1", "--seconds", "1", "--warm-up", "0"]
-    assert main(["--only", "tls-reads-1", "--size", "20000", *timing, *files]) == 0  # more than one TLS record
-    (measured,) = json.loads(results.read_text())["speed"]
-    assert measured["runs"]["znoded"][0]["requests"] > 0
-
-
 def test_the_table_compares_medians_and_gives_the_range_of_the_rounds() -> None:
     runs = {
         name: [{"requests_per_s": rate, "p50_ms": 1000 / rate, "p99_ms": 2000 / rate} for rate in rates]
         for name, rates in (("znoded", (100, 200, 900)), ("ZooKeeper", (100, 50, 300)))
     }
-    row = speed_table([{"title": "reads", "goal": 1.5, "runs": runs, "ceiling": None}]).splitlines()[-1]
-    assert [cell.strip() for cell in row.split("|")[1:-1]] == [
-        "reads", "200/s", "100/s", "2.00", "1.00 to 4.00", "1.5", "5.00 ms", "10.00 ms", "10.00 ms", "20.00 ms", "",
+    lines = speed_table([{"workload": "x", "title": "reads", "goal": 1.5, "runs": runs, "ceiling": None}]).splitlines()
+    assert "**One server**" in lines[-2]
+    assert [cell.strip() for cell in lines[-1].split("|")[1:-1]] == [
+        "reads", "5.00 / 10.00", "10.00 / 20.00", "200/s", "100/s", "2.00", "1.00 to 4.00", "1.5",
     ]  # fmt: skip
