@@ -160,6 +160,7 @@ model: ## check the model of who may vote; needs spin and gcc
 
 bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/performance.md
 	$(BIN)/python -m bench
+	$(BIN)/python -m bench --traffic
 	$(BIN)/python -m bench.scale
 	$(BIN)/python -m bench.costs
 
