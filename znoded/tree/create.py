@@ -82,15 +82,16 @@ def create_node(
         _check_ttl(tree, flags, ttl_ms)
     if path is None:
         raise JuteError("a create of a null path")
-    slash = path.rfind(b"/")
-    if slash < 0 or NUL in path:
+    above, slash, name = path.rpartition(b"/")
+    if not slash or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if acl is not None:
         acl = tree.requested_acl(acl, identities)
-    nodes, parent = tree.nodes, path[:slash] or b"/"
+    nodes, parent = tree.nodes, above or b"/"
     created = tree.created.get(parent, 0)
     if flags in _SEQUENTIAL:
-        path = numbered(path, created)
+        name = numbered(name, created)
+        path = above + slash + name
     concerns_tenants = tree.tenants is not None or ROOT <= path < BEHIND_ROOT
     if concerns_tenants:
         tree.require_role(CREATE, path, identities)
@@ -102,15 +103,15 @@ def create_node(
         tree.require(CREATE, parent, identities)
     if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
-    is_below_root_twice = slash == 1  # as //a, whose parent would be / all the same
-    if is_below_root_twice or not (is_plain_name(path, slash + 1) or check_name(path[slash + 1 :])):
+    is_below_root_twice = len(above) == 1  # as //a, whose parent would be / all the same
+    if is_below_root_twice or not (is_plain_name(name) or check_name(name)):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_end = parent_node[PARENT_END]
     cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
     if parent_owner:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     path_bytes, data_bytes = len(path), len(data) - 4
-    if tree.children_bytes.get(parent, 0) + path_bytes - slash - 1 > tree.options.children_bytes:
+    if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:
         tree.refusals["children_bytes"] += 1
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
     if tree.quotas:

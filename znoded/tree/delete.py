@@ -49,12 +49,12 @@ def delete(tree: Tree, time_ms: int, session: Session, identities: bytes, record
 
 def delete_node(tree: Tree, identities: bytes, path: bytes, version: int) -> None:
     """Delete a znode if its version is `version` or that is -1. Raises Refused, in the order of protocol facts 3."""
-    slash = path.rfind(b"/")
-    if slash < 0 or NUL in path or path in RESERVED:
+    above, slash, _ = path.rpartition(b"/")
+    if not slash or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if tree.tenants is not None or tree.moves.frozen or ROOT <= path < BEHIND_ROOT:
         tree.require_role(DELETE, path, identities)
-    parent = path[:slash] or b"/"
+    parent = above or b"/"
     if parent not in tree.nodes:
         raise Refused(ErrorCode.NO_NODE)
     if parent in tree.acls:

@@ -13,7 +13,7 @@ _PLAIN = re.compile(rb"[ -~]+")
 #: ZooKeeper judges UTF-16 units, so everything beyond the first plane is out with the surrogates; so are control
 #: characters, private use and the last sixteen.
 _FORBIDDEN = re.compile("[\0-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]")
-#: Of a path and a position in it: the rest is a valid name of the common kind, printable ASCII that starts with no dot.
+#: Matches the valid names of the common kind: printable ASCII that does not start with a dot.
 is_plain_name = re.compile(rb"[ -\-0-~][ -.0-~]*").fullmatch
 _EMPTY_OR_DOTS = re.compile(rb"/\.{0,2}(?:/|\Z)")
 

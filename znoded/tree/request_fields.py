@@ -69,7 +69,7 @@ def create_fields(record: bytes, at: int) -> tuple[bytes | None, bytes, Acls | N
     acl_at = end - 4
     acl: Acls | None = OPEN_ACL
     try:
-        if record.startswith(OPEN_ACL_RECORD, acl_at):
+        if record[acl_at : acl_at + _OPEN_ACL_BYTES] == OPEN_ACL_RECORD:
             end = acl_at + _OPEN_ACL_BYTES
         else:
             for _ in range(entries):  # each has its rights, a scheme and an id

@@ -21,6 +21,7 @@ from znoded.path_index import PathIndex
 from znoded.tree import alarms, keyspace, memory, tables
 from znoded.tree.acl import (
     ADMIN,
+    OPEN_ACL,
     READ,
     SUPER,
     Acls,
@@ -280,9 +281,11 @@ class Tree:
 
     def requested_acl(self, acl: Acls | None, identities: bytes) -> Acls | None:
         """What is stored for the ACL of a request. Raises Refused or JuteError."""
-        undo = self.undo
+        undo, sender = self.undo, self._identities.decode(identities)
+        if acl is OPEN_ACL and self.options.acl_entries > 0:
+            return None
         try:
-            stored = self.shared_acls.requested(acl, self._identities.decode(identities), self.options)
+            stored = self.shared_acls.requested(acl, sender, self.options)
             if undo is not None and stored is not None:
                 undo.added_acl_entries += max(0, len(stored) - len(acl or ()))
             if undo is not None and undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:

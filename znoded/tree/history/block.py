@@ -14,7 +14,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from functools import cached_property
-from itertools import accumulate
+from itertools import accumulate, compress
 from typing import NamedTuple, TypeAlias
 
 from znoded.jute.ops import EventType
@@ -47,6 +47,7 @@ ACL_BYTES_MOST = 64 * 1024
 SEPARATOR = b"\0"
 
 CREATED, DELETED, DATA_CHANGED, ACL_CHANGED = map(int, ChangeKind)
+_IS_CREATED_OR_DELETED = bytes(kind in (CREATED, DELETED) for kind in range(256))
 _HEAD = struct.Struct(">III")
 _END_BYTES = 32
 #: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
@@ -61,12 +62,10 @@ def kept_acl(acl: Acls | None) -> Acls | None:
 
 
 def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, bytes]:
-    places: dict[Acls, int] = {}
-    for acl in acls:
-        if acl is not None:
-            places.setdefault(acl, len(places) + 1)
-    numbers = struct.pack(f">{len(acls)}H", *(0 if acl is None else places[acl] for acl in acls))
-    return numbers, b"".join(encode_buffer(encode_acl(kept_acl(acl))) for acl in places)
+    distinct = [acl for acl in dict.fromkeys(acls) if acl is not None]
+    places = {acl: place for place, acl in enumerate((None, *distinct))}
+    numbers = struct.pack(f">{len(acls)}H", *map(places.__getitem__, acls))
+    return numbers, b"".join(encode_buffer(encode_acl(kept_acl(acl))) for acl in distinct)
 
 
 class Touched(NamedTuple):
@@ -176,13 +175,14 @@ class Block:
         """The paths whose znodes changed, their children included."""
         if self.kinds.count(DATA_CHANGED) == len(self.kinds):
             return Touched((), self._distinct_paths, ())
+        linked = set(compress(self.paths, self.kinds.translate(_IS_CREATED_OR_DELETED)))
+        parents = {path.rpartition(b"/")[0] or b"/" for path in linked}  # `parent_of`, without a call for each
         if self.kinds.count(CREATED) == len(self.kinds):
-            parents = {path.rpartition(b"/")[0] or b"/" for path in self.paths}  # `parent_of`, without a call for each
-            return Touched(self._distinct_paths, (), parents - self._distinct_paths)
+            return Touched(linked, (), parents - linked)
         first_kinds = dict(zip(reversed(self.paths), reversed(self.kinds), strict=True))
         absent = [path for path, kind in first_kinds.items() if kind == CREATED]
         others = [path for path, kind in first_kinds.items() if kind != CREATED]
-        return Touched(absent, others, {parent for parent in self.parents if parent and parent not in first_kinds})
+        return Touched(absent, others, parents.difference(first_kinds))
 
     def events(self, after: int, acls: dict[bytes, Acls | None]) -> Iterator[tuple[int, int, bytes, Acls | None]]:
         """Revision, event type, path and the ACL to need READ by of the changes after a revision, the last one first.
