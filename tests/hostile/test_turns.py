@@ -11,8 +11,9 @@ from znoded.jute.ops import Op
 from znoded.net.scheduler import BUDGET_S, MAX_SLICE_S
 from znoded.server import pipeline
 from znoded.server.connection import QUEUED_BYTES
+from znoded.tree.child_lists import ChildLists
 
-#: What each list, count and four-letter word takes.
+#: What each list that is not cached, count and four-letter word takes.
 LONG_S = 0.06
 KEYS = {"limits": {"connections_per_address": 0}}
 
@@ -25,12 +26,13 @@ def slowed(house: House, call):
     return slow
 
 
-def with_slow_reads(house: House) -> House:
+def with_slow_reads(house: House, cache_bytes: int = 0) -> House:
     started_ms = house.member.state.monotonic_ms()
     house.member.state.monotonic_ms = lambda: started_ms + int(house.clock.seconds() * 1000)
-    senders = house.member.pipeline._senders
-    for op in Op.GET_CHILDREN, Op.GET_ALL_CHILDREN_NUMBER:
-        senders[op] = slowed(house, senders[op])
+    senders, tree = house.member.pipeline._senders, house.member.tree
+    senders[Op.GET_ALL_CHILDREN_NUMBER] = slowed(house, senders[Op.GET_ALL_CHILDREN_NUMBER])
+    tree.child_lists = ChildLists(tree, cache_bytes)
+    tree.child_lists._encode_and_keep = slowed(house, tree.child_lists._encode_and_keep)
     return house
 
 
@@ -136,6 +138,33 @@ def test_a_burst_of_lists_delays_no_turn_and_no_small_request(house: House) -> N
         receive(bystander, get_data(1, b"/") + ping())
         assert xids(bystander) == [1, -2]
     assert all(each.replies() == [(7, 0)] for each in listers)
+
+
+def test_a_cached_list_does_not_wait_behind_those_that_have_to_be_encoded() -> None:
+    house = with_slow_reads(House(**KEYS), cache_bytes=100_000)
+    bystander, listers = house.client(), [house.client() for _ in range(5)]
+    fill(house, bystander, 600)  # too large to be cached
+    bystander.send(create(1, b"/kept"), *[create(1, b"/kept/%0200d" % number) for number in range(400)])
+    house.replica.commit()
+    bystander.send(get_children(1, b"/kept"))
+    bystander.replies()
+    house.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
+    next_round(house)
+    receive(bystander, get_children(1, b"/kept") + get_children(2, b"/wide"))
+    assert xids(bystander) == [1]
+    assert bystander.connection.is_queued
+
+
+def test_reads_that_are_slow_and_have_small_replies_cannot_hold_the_turn(house: House, monkeypatch) -> None:
+    def slow_read(*arguments):
+        house.clock.rightNow += 0.0001  # as with a long ACL and many identities
+        return read(*arguments)
+
+    read = pipeline.read
+    monkeypatch.setattr(pipeline, "read", slow_read)
+    client = house.client()
+    receive(client, get_data(1, b"/missing") * 3000)
+    assert 0 < len(client.replies()) < 1000
 
 
 @pytest.mark.parametrize("large", [get_children(7, b"/wide"), get_data(7, b"/big"), get_data(7, b"/") * 1000], ids=len)

@@ -17,5 +17,5 @@ def test_the_sets_hold_plain_ints():
 
 def test_the_tree_applies_every_write_and_no_write_is_a_read():
     assert ops_with(Trait.CREATE) < ops_with(Trait.WRITE) < CLIENT_OPS.keys()
-    assert ops_with(Trait.NODE_READ | Trait.LARGE) < ops_with(Trait.GATED)
+    assert ops_with(Trait.PATH_READ | Trait.LARGE) < ops_with(Trait.GATED)
     assert ops_with(Trait.GATED).isdisjoint(ops_with(Trait.WRITE))

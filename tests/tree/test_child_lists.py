@@ -92,10 +92,10 @@ def test_a_change_costs_a_block_and_a_repeated_listing_nothing(encoded_names, pl
         client.delete(list(tree.children[b"/q"])[place])
         client.create(b"/q/new-%d" % step)
         assert not encoded_names
-        expected = lists.names_to_encode(b"/q")
+        expected = round(lists.share_to_encode(b"/q") * 5000)
         listed = lists.encoded(b"/q")
         assert len(encoded_names) <= expected <= (5000 if step < 2 else BLOCK_NAMES + 1)
-        assert lists.names_to_encode(b"/q") == 0
+        assert lists.share_to_encode(b"/q") == 0
         assert lists.encoded(b"/q") is listed
     assert listed == uncached(tree, b"/q")
 

@@ -14,6 +14,7 @@ import pytest
 
 from tests.tree.test_keyspace import set_limit
 from tests.tree.test_moves import step
+from tests.tree.test_reads import exists, get_children, get_children2, get_data
 from tests.tree.test_tenants import text
 from tests.tree.work import count_tables, work_of
 from tests.tree.world import (
@@ -53,7 +54,9 @@ from znoded.tree.znode import new_stat
 from znoded.watches.catch_up import catch_up
 from znoded.watches.table import Watches
 
-SMALL, LARGE = 20, 400
+#: Down a deep tree the indexes keep a result every few levels, so a count costs more or less with the depth beyond the
+#: last one. These two sizes are alike in that.
+SMALL, LARGE = 20, 406
 FEW, MANY = 2, 5
 #: What the large tree may cost more: a binary search takes more steps there.
 TOLERANCE = 1.3
@@ -366,7 +369,7 @@ def history_of_writes(scene, count):
 def single_reads(scene, count):
     tree, identities = scene.tree, scene.user.identities
     for _ in range(count):
-        for op, read in (Op.EXISTS, reads.exists), (Op.GET_DATA, reads.get_data), (Op.GET_ACL, reads.get_acl):
+        for op, read in (Op.EXISTS, exists), (Op.GET_DATA, get_data), (Op.GET_ACL, reads.get_acl):
             scene.answered(op, read(tree, scene.here, identities), scene.here)
         scene.answered(Op.GET_EPHEMERALS, reads.get_ephemerals(tree, scene.user.id, b"/t", identities))
 
@@ -376,7 +379,7 @@ def listings(scene, count):
     operations = tuple((op, PathWatchRequest(scene.here, False)) for op in multi._READS) * count
     request = multi.MultiReadRequest(operations).encode()
     scene.answered(Op.MULTI_READ, reads.multi_read(tree, request, identities, 1 << 25), request)
-    for op, read in ((Op.GET_CHILDREN, reads.get_children), (Op.GET_CHILDREN2, reads.get_children2)) * count:
+    for op, read in ((Op.GET_CHILDREN, get_children), (Op.GET_CHILDREN2, get_children2)) * count:
         scene.answered(op, read(tree, scene.here, identities))
 
 

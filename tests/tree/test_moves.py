@@ -26,6 +26,7 @@ from tests.tree.world import (
 )
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_strings
 from znoded.tree import keyspace, reads
 from znoded.tree.acl import OPEN_ACL, SUPER
@@ -222,7 +223,7 @@ def test_a_freeze_stops_every_write_until_the_abort(house: World, root: Client) 
     for path in b"/t/queue/item-0000000000", POLICY, QUOTA + b"/zookeeper_limits", DELAY + b"/lock":
         assert [root.set(path), root.delete(path), root.set_acl(path, OPEN_ACL)] == [FROZEN] * 3
         assert root.create(path + b"/a") == root.create(path + b"/a", flags=EPHEMERAL) == FROZEN
-        assert reads.get_data(house.tree, path, (SUPER,))[0] == 0
+        assert reads.read(house.tree, Op.GET_DATA, path, (SUPER,))[0] == 0
     assert root.create_container(b"/t/a") == root.create_ttl(b"/t/a", 5) == FROZEN
     assert root.multi_errors(create(b"/other/a"), check(b"/t"), set_data(b"/t")) == [0, 0, FROZEN]
     put = TxnOp(Kind.PUT, b"/t/a/b", b"", None, 0, -1, None, True)
@@ -264,7 +265,7 @@ def test_nobody_sees_or_makes_a_tenant_that_left_or_is_arriving(house, root, tar
     def check_hidden(each: World) -> None:
         client = user(each, "super")
         for path in *roots_of(b"t"), b"/t/queue", b"/t/missing":
-            assert reads.exists(each.tree, path, (SUPER,))[0] == ErrorCode.NO_AUTH
+            assert reads.read(each.tree, Op.EXISTS, path, (SUPER,))[0] == ErrorCode.NO_AUTH
             assert client.create(path) == client.set(path) == client.delete(path) == ErrorCode.NO_AUTH
 
     freeze(house)

@@ -2,24 +2,37 @@
 
 from __future__ import annotations
 
+import random
+from functools import partial
+
 import pytest
 
 from tests.jute.factory import i4, multi, string, strings
 from tests.tree.world import EPHEMERAL, OPEN, Client, World, only, world
 from znoded.jute.errors import ErrorCode
+from znoded.jute.multi import MultiReadRequest
 from znoded.jute.ops import Op, Perm
-from znoded.jute.primitives import Reader
+from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, GetAclReply, GetChildren2Reply, GetDataReply
 from znoded.tree import reads
 from znoded.tree.acl import SUPER
 
 NOBODY = ((b"ip", b"127.0.0.1"),)
 NO_NODE, NO_AUTH = ErrorCode.NO_NODE, ErrorCode.NO_AUTH
+
+
+def joined(op, tree, path, identities):
+    err, body, stat = reads.read(tree, op, path, identities)
+    return err, body + stat
+
+
+get_data, exists = partial(joined, Op.GET_DATA), partial(joined, Op.EXISTS)
+get_children, get_children2 = partial(joined, Op.GET_CHILDREN), partial(joined, Op.GET_CHILDREN2)
 ALL_READS = [
-    reads.get_data,
-    reads.exists,
-    reads.get_children,
-    reads.get_children2,
+    get_data,
+    exists,
+    get_children,
+    get_children2,
     reads.get_acl,
     reads.get_all_children_number,
 ]
@@ -27,39 +40,39 @@ ALL_READS = [
 
 def test_get_data_answers_data_and_stat(house: World, client: Client) -> None:
     client.create(b"/a", b"data")
-    err, body = reads.get_data(house.tree, b"/a", NOBODY)
+    err, body = get_data(house.tree, b"/a", NOBODY)
     assert (err, GetDataReply.decode(Reader(body))) == (0, GetDataReply(b"data", house.stat(b"/a")))
 
 
 def test_exists_answers_the_stat(house: World, client: Client) -> None:
     client.create(b"/a", b"data")
-    assert reads.exists(house.tree, b"/a", NOBODY) == (0, house.stat(b"/a").encode())
+    assert exists(house.tree, b"/a", NOBODY) == (0, house.stat(b"/a").encode())
 
 
 def test_exists_alone_looks_for_a_nul(house: World) -> None:
-    assert reads.exists(house.tree, b"/a\0", NOBODY) == (ErrorCode.BAD_ARGUMENTS, b"")
-    assert reads.get_data(house.tree, b"/a\0", NOBODY) == (NO_NODE, b"")
+    assert exists(house.tree, b"/a\0", NOBODY) == (ErrorCode.BAD_ARGUMENTS, b"")
+    assert get_data(house.tree, b"/a\0", NOBODY) == (NO_NODE, b"")
 
 
 def test_children_are_listed_by_name(house: World, client: Client) -> None:
     client.create(b"/a")
     client.create(b"/a/b")
     client.create(b"/a/ccc")
-    assert reads.get_children(house.tree, b"/a", NOBODY) == (0, strings(b"b", b"ccc"))
-    assert reads.get_children(house.tree, b"/a/b", NOBODY) == (0, strings())
-    assert reads.get_children(house.tree, b"/", NOBODY) == (0, strings(b"zookeeper", b"a"))
-    err, body = reads.get_children2(house.tree, b"/a", NOBODY)
+    assert get_children(house.tree, b"/a", NOBODY) == (0, strings(b"b", b"ccc"))
+    assert get_children(house.tree, b"/a/b", NOBODY) == (0, strings())
+    assert get_children(house.tree, b"/", NOBODY) == (0, strings(b"zookeeper", b"a"))
+    err, body = get_children2(house.tree, b"/a", NOBODY)
     assert (err, GetChildren2Reply.decode(Reader(body))) == (0, GetChildren2Reply((b"b", b"ccc"), house.stat(b"/a")))
 
 
 @pytest.mark.parametrize("read", ALL_READS)
-def test_what_is_not_there_is_not_read(house: World, read: reads.Read) -> None:
+def test_what_is_not_there_is_not_read(house: World, read) -> None:
     for path in (b"/absent", b"x", b"/a/", b"//a", b"/\xff"):
         assert read(house.tree, path, NOBODY) == (NO_NODE, b"")
 
 
 @pytest.mark.parametrize("read", ALL_READS)
-def test_reading_takes_the_right(house: World, client: Client, read: reads.Read) -> None:
+def test_reading_takes_the_right(house: World, client: Client, read) -> None:
     client.create(b"/closed", acl=world(Perm.WRITE | Perm.CREATE | Perm.DELETE))
     assert read(house.tree, b"/closed", NOBODY) == (NO_AUTH, b"")
     assert read(house.tree, b"/closed", (SUPER,))[0] == 0
@@ -137,6 +150,25 @@ def test_multi_read_answers_each_read(house: World, client: Client) -> None:
 )
 def test_a_multi_read_of_anything_else_is_a_marshalling_error(house: World, record: bytes) -> None:
     assert reads.multi_read(house.tree, record, NOBODY, limit_bytes=1 << 20) == (ErrorCode.MARSHALLING_ERROR, b"")
+
+
+def test_a_multi_read_is_parsed_as_the_codec_does_it() -> None:
+    def outcome(parse, record):
+        try:
+            return parse(record)
+        except JuteError:
+            return None
+
+    def decoded(record):
+        return [(op, request.path) for op, request in MultiReadRequest.decode(Reader(record)).ops]
+
+    chance = random.Random(0)
+    whole = multi(*[(op, string(path) + b"\1") for op in (Op.GET_DATA, Op.GET_CHILDREN) for path in (b"/a", None, b"")])
+    records = [whole[:size] for size in range(len(whole))] + [whole, whole + b"more"]
+    for _ in range(3000):
+        place = chance.randrange(len(whole))
+        records.append(whole[:place] + bytes([chance.choice([0, 1, 4, 8, 14, 254, 255])]) + whole[place + 1 :])
+    assert [outcome(reads.reads_in, record) for record in records] == [outcome(decoded, record) for record in records]
 
 
 def test_a_multi_read_that_asks_for_too_much_is_refused(house: World, client: Client) -> None:

@@ -3,7 +3,7 @@
 from tests.tree.past import MIB, kept, store, value_at
 from tests.tree.test_checkpoint_tables import Checkpoint, state
 from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, world
-from znoded.jute.ops import Perm
+from znoded.jute.ops import Op, Perm
 from znoded.tree import reads
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.rows import copy_rows
@@ -85,7 +85,7 @@ def test_a_tree_without_a_checkpoint_stores_its_history_alone():
 def test_a_proxy_shows_another_config_than_it_has():
     tree = World().tree
     tree.shown_config = tree.nodes[b"/"]
-    assert reads.get_data(tree, CONFIG, ()) == (0, tree.nodes[b"/"])
+    assert reads.read(tree, Op.GET_DATA, CONFIG, ()) == (0, tree.nodes[b"/"], b"")
 
 
 def test_an_attach_tells_the_mark_of_its_process():

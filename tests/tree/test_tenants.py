@@ -110,7 +110,9 @@ def test_a_tenants_admin_changes_the_roles_and_nothing_else(house: World) -> Non
 def test_a_policy_without_roles_leaves_access_to_the_acls(house: World, client: Client) -> None:
     onboard(house)
     assert client.create(b"/t") == b"/t"
-    assert reads.get_data(house.tree, POLICY, ())[0] == reads.get_children(house.tree, ROOT, ())[0] == 0
+    assert (
+        reads.read(house.tree, Op.GET_DATA, POLICY, ())[0] == reads.read(house.tree, Op.GET_CHILDREN, ROOT, ())[0] == 0
+    )
     assert client.set(POLICY, b"{}") == NO_AUTH
     assert client.create(b"/zookeeper/other") == b"/zookeeper/other"
 
@@ -125,7 +127,7 @@ def test_the_longest_prefix_with_roles_decides(house: World, monkeypatch: pytest
         assert (other.set(path), maker.set(path).version) == (NO_AUTH, 1)
         assert other.multi_errors(check(path)) == [NO_AUTH]
     assert a.create(b"/t/a/b/c") == NO_AUTH
-    assert reads.get_data(house.tree, b"/t/a/missing", writer.identities)[0] == NO_AUTH
+    assert reads.read(house.tree, Op.GET_DATA, b"/t/a/missing", writer.identities)[0] == NO_AUTH
     assert reads.get_acl(house.tree, b"/t/a", writer.identities)[0] == NO_AUTH
     assert reads.get_all_children_number(house.tree, b"/t", writer.identities) == (0, encode_int(2))
     a.create(b"/t/a/e", flags=EPHEMERAL)

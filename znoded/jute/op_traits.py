@@ -23,8 +23,8 @@ class Trait(Flag):
     MULTI = auto()
     #: In a cluster it waits until it is known that nothing newer was committed elsewhere.
     GATED = auto()
-    #: Its answer is a znode as it is stored, or the end of one.
-    NODE_READ = auto()
+    #: A read whose record is a path and a watch flag.
+    PATH_READ = auto()
     #: A read whose answer may be large, with the path in front.
     LARGE = auto()
     #: It may take long, so it waits until its session's writes are answered: what queues behind a write is answered in
@@ -49,15 +49,15 @@ OPS: Mapping[Op, tuple[str, Trait]] = {
     Op.NOTIFICATION: ("", _NONE),
     Op.CREATE: ("CREA", _WRITE | Trait.CREATE),
     Op.DELETE: ("DELE", _WRITE),
-    Op.EXISTS: ("EXIS", _READ | Trait.NODE_READ),
-    Op.GET_DATA: ("GETD", _READ | Trait.NODE_READ | Trait.LARGE),
+    Op.EXISTS: ("EXIS", _READ | Trait.PATH_READ),
+    Op.GET_DATA: ("GETD", _READ | Trait.PATH_READ | Trait.LARGE),
     Op.SET_DATA: ("SETD", _WRITE),
     Op.GET_ACL: ("GETA", _READ | Trait.LARGE),
     Op.SET_ACL: ("SETA", _WRITE),
-    Op.GET_CHILDREN: ("GETC", _READ | Trait.LARGE),
+    Op.GET_CHILDREN: ("GETC", _READ | Trait.PATH_READ | Trait.LARGE),
     Op.SYNC: ("SYNC", Trait.GATED),
     Op.PING: ("PING", _NONE),
-    Op.GET_CHILDREN2: ("GETC", _READ | Trait.LARGE),
+    Op.GET_CHILDREN2: ("GETC", _READ | Trait.PATH_READ | Trait.LARGE),
     Op.CHECK: ("", _NONE),
     Op.MULTI: ("MULT", Trait.WRITE | Trait.MULTI),
     Op.CREATE2: ("CREA", _WRITE | Trait.CREATE),

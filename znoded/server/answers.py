@@ -6,15 +6,16 @@ An answer is an error code and, if that is OK, the reply's record. A record that
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TypeAlias
 
 from znoded.jute.errors import ErrorCode
+from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import AddWatchMode, Op
-from znoded.jute.primitives import JuteError, Reader, encode_int, encode_ustring, readable
+from znoded.jute.primitives import INT, JuteError, Reader, encode_int, encode_ustring, readable
 from znoded.jute.records import (
     AddWatchRequest,
     PathRequest,
-    PathWatchRequest,
     SetWatches2Request,
     SetWatchesRequest,
     WatchKindRequest,
@@ -26,11 +27,14 @@ from znoded.server.receipts import Listener, Receipts
 from znoded.server.set_watches import set_watches
 from znoded.server.state import ServerState
 from znoded.tree import reads
+from znoded.tree.reads import EXISTS, Reply, SplitReply, read
 
 ROOT = b"/"
+NO_NODE = int(ErrorCode.NO_NODE)
+PATH_READS = ops_with(Trait.PATH_READ)
+CHILD_READS = frozenset((int(Op.GET_CHILDREN), int(Op.GET_CHILDREN2)))
 
-Reply: TypeAlias = tuple[int, bytes]
-Answer: TypeAlias = Callable[[ClientConnection, bytes], Reply]
+Answer: TypeAlias = Callable[[ClientConnection, bytes], Reply | SplitReply]
 
 
 class Answers:
@@ -44,11 +48,8 @@ class Answers:
         self._tree = state.tree
         self._watches = state.watches
         self.by_op: Mapping[int, Answer] = {
-            Op.EXISTS: self._exists,
-            Op.GET_DATA: self._get_data,
+            **{op: partial(self._read, op) for op in PATH_READS},
             Op.GET_ACL: self._get_acl,
-            Op.GET_CHILDREN: self._get_children,
-            Op.GET_CHILDREN2: self._get_children2,
             Op.SYNC: self._sync,
             Op.PING: self._ping,
             Op.CHECK_WATCHES: self._check_watches,
@@ -64,41 +65,32 @@ class Answers:
 
     # ---- reads
 
-    def _get_data(self, connection: ClientConnection, record: bytes) -> Reply:
-        return self._read(connection, record, reads.get_data, self._watches.add_data)
+    def read_and_watch(self, connection: ClientConnection, op: int, path: bytes, has_role: int = False) -> SplitReply:
+        """`reads.read` with the watch flag. exists also watches a znode that is not there, for its creation.
 
-    def _get_children(self, connection: ClientConnection, record: bytes) -> Reply:
-        return self._read(connection, record, reads.get_children, self._watches.add_children)
-
-    def _get_children2(self, connection: ClientConnection, record: bytes) -> Reply:
-        return self._read(connection, record, reads.get_children2, self._watches.add_children)
-
-    def _exists(self, connection: ClientConnection, record: bytes) -> Reply:
-        """A node that is not there is watched as well, for its creation."""
-        return self._read(connection, record, reads.exists, self._watches.add_data, (ErrorCode.OK, ErrorCode.NO_NODE))
-
-    def _read(
-        self,
-        connection: ClientConnection,
-        record: bytes,
-        read: reads.Read,
-        add_watch: Callable[[bytes, ClientConnection], None],
-        watched: tuple[ErrorCode, ...] = (ErrorCode.OK,),
-    ) -> Reply:
-        """A read with a watch flag. The watch is set if the read's outcome is one of `watched`.
-
-        One on the empty path is no watch on the root, and never fires, as in ZooKeeper.
+        A watch on the empty path is no watch on the root, and never fires, as in ZooKeeper.
         """
-        request = PathWatchRequest.decode(Reader(record))
-        path = _required(request.path)
-        if request.watch and not self._tree.roles_let_read(path, connection.identities):
-            return ErrorCode.NO_AUTH, b""
-        if request.watch and not self._limiter.may_watch(connection, (path,)):
-            return ErrorCode.QUOTA_EXCEEDED, b""
-        error, body = read(self._tree, path or ROOT, connection.identities)
-        if request.watch and error in watched:
-            add_watch(path, connection)
-        return error, body
+        if not (has_role or self._tree.roles_let_read(path, connection.identities)):
+            return ErrorCode.NO_AUTH, b"", b""
+        if not self._limiter.may_watch(connection, (path,)):
+            return ErrorCode.QUOTA_EXCEEDED, b"", b""
+        reply = read(self._tree, op, path, connection.identities, True)
+        if not reply[0] or (op == EXISTS and reply[0] == NO_NODE):
+            if op in CHILD_READS:
+                self._watches.add_children(path, connection)
+            else:
+                self._watches.add_data(path, connection)
+        return reply
+
+    def _read(self, op: int, connection: ClientConnection, record: bytes) -> SplitReply:
+        """Decodes a `PathWatchRequest` in place: every read behind a write of its session comes by."""
+        path_end = INT.size + int.from_bytes(record[: INT.size])  # without its sign, a null path leads beyond the end
+        if path_end >= len(record):
+            raise JuteError("a read without a path or a watch flag")
+        path = record[INT.size : path_end]
+        if record[path_end]:
+            return self.read_and_watch(connection, op, path)
+        return read(self._tree, op, path, connection.identities)
 
     def _get_acl(self, connection: ClientConnection, record: bytes) -> Reply:
         return reads.get_acl(self._tree, _required(_path(record)) or ROOT, connection.identities)

@@ -80,25 +80,16 @@ class Limiter:
         most, most_bytes = self._write_limits()
         return most // connections, most_bytes // connections
 
-    def has_room_for_watch(self, connection: ClientConnection, path: bytes) -> bool:
-        """Whether no tenant's role or quota and no limit can refuse this watch. It counts and logs nothing."""
-        limits, watches = self._state.limits, self._state.watches
-        return (
-            self._state.tree.tenants is None
-            and watches.count_of(connection) < limits.watches_per_session
-            and watches.bytes_of(connection) + len(path) <= limits.watch_bytes_per_session
-        )
-
     def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
         """Whether a connection may watch these paths too. One that it watches already costs nothing."""
-        limits, watches = self._state.limits, self._state.watches
-        added = watches.unwatched(paths, connection)
-        if watches.count_of(connection) + len(added) > limits.watches_per_session:
+        state = self._state
+        added, count, size_bytes = state.watches.usage_with(paths, connection)
+        if count > state.limits.watches_per_session:
             limit = "watches_per_session"
-        elif watches.bytes_of(connection) + sum(map(len, added)) > limits.watch_bytes_per_session:
+        elif size_bytes > state.limits.watch_bytes_per_session:
             limit = "watch_bytes_per_session"
         else:
-            return self._state.tree.tenants is None or self._quota_allows(added, are_restored)
+            return state.tree.tenants is None or self._quota_allows(added, are_restored)
         self.hit(limit, connection.host, "a watch is refused")
         return False
 

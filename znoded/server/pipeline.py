@@ -24,7 +24,7 @@ from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
 from znoded.net.wall_clock import wall_ms
-from znoded.server.answers import Answer, Answers
+from znoded.server.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
@@ -39,19 +39,19 @@ from znoded.server.request_rules import GRANTED_ONCE, HELD, Admit
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
+from znoded.tree.reads import GET_DATA, read
 from znoded.tree.znode import STAT_BYTES
 
 log = Logger()
 
 REQUEST = struct.Struct(">iii")  # frame length, xid, op: 12 bytes, which `serve` has as a number
+#: The same, and the length of the path if the record begins with one. Unsigned, so a null path fits no frame.
+REQUEST_WITH_PATH = struct.Struct(">iiiI")
 REQUEST_HEADER_BYTES = 8
 #: The least that a read of one path has: the header, the length of the path, the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
-EXISTS = int(Op.EXISTS)
-GET_DATA = int(Op.GET_DATA)
 PING = int(Op.PING)
 SYNC = int(Op.SYNC)
-NODE_READS = ops_with(Trait.NODE_READ)
 #: A request up to this many times the limit is still read to its end, so that its error can be answered; a larger one
 #: ends the connection, as Kazoo's own tests ask for 2 MiB at the default limit.
 OVERSIZED_FRAMES_READ = 2
@@ -73,7 +73,7 @@ WAITS_ALONE = ops_with(Trait.WAITS_ALONE)
 #: Reads whose answers may be large, with the path in front.
 LARGE_READS = ops_with(Trait.LARGE)
 #: Those of them that are made entry by entry.
-LISTS = LARGE_READS - NODE_READS
+LISTS = LARGE_READS - {GET_DATA}
 MAY_BE_LONG = WAITS_ALONE | LISTS
 #: The same while there is no room for large replies.
 MAY_WAIT = MAY_BE_LONG | LARGE_READS
@@ -81,9 +81,11 @@ MAY_WAIT = MAY_BE_LONG | LARGE_READS
 BULK_BYTES = 2048
 #: About so many reads of all connections may queue behind writes, to be answered while a batch is applied.
 READS_BEHIND_WRITES = 20_000
-#: So much of an answer takes as long as one small read.
+#: So much of an answer takes as long as one small read: if it has to be encoded, and if it is a copy.
 LIST_BYTES_PER_READ = 512
 DATA_BYTES_PER_READ = 4096
+#: After so many bytes of replies to reads, a pass looks at the clock and at the connection's output again.
+UNCHECKED_REPLY_BYTES = 16 * 1024
 #: A read that takes as long as so many small ones is long.
 LONG_COST = 16
 #: A turn that is so far over its budget answers no list that has grown much while it was queued behind a write.
@@ -125,12 +127,13 @@ class Pipeline:
         self._handshake = handshake
         self._tree = state.tree
         self._stats = state.stats
-        self._other_reads = 0  # answered in this pass, and not on the fast path
+        self._other_reads = 0  # answered in this pass by `_answer`
         self._outstanding_limit = state.limits.outstanding_per_connection
         self._outstanding_bytes_limit = state.limits.outstanding_bytes_per_connection
         self.limit_frames(state.limits.frame_bytes)
         self._admit = admit
         self._is_guarded = is_guarded
+        self._read_and_watch = answers.read_and_watch
         self._senders = {op: self._sender_of(answer) for op, answer in answers.by_op.items()}
 
     def limit_frames(self, frame_bytes: int) -> None:
@@ -164,17 +167,15 @@ class Pipeline:
         now_ms = room = room_bytes = 0  # looked up for the first write: most often there is none
         shares: tuple[int, int] | None = None  # looked up when there is no room
         own_room, own_room_bytes = self._outstanding_limit, self._outstanding_bytes_limit
-        nodes = self._tree.nodes
-        acls = self._tree.acls
-        tenants, admit = self._tree.tenants, self._admit
+        tree = self._tree
+        tenants, admit = tree.tenants, self._admit
         has_rules = tenants is not None or self._is_guarded
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
-        zxid = self._tree.zxid
+        zxid = tree.zxid
         frame_limit = self._frame_bytes
         gate = self._gate
         gated = NOTHING if gate is None or confirmed else GATED
-        unpack = REQUEST.unpack_from
-        unpack_int = INT.unpack_from
+        unpack = REQUEST_WITH_PATH.unpack_from
         pack = REPLY.pack
         pack_prefix, pack_head = HEAD_PREFIX.pack, HEAD_FROM_PREFIX.pack
         commands: list[bytes] = []  # that the log does not have yet
@@ -198,18 +199,21 @@ class Pipeline:
                         continue
                     live.heard_ms = heard_ms
                     note_heard(live.session_id)
-                append = connection.out.append
+                out = connection.out
                 pending = connection.pending
-                # Without the required login nothing takes a fast path, and `_answer` refuses it.
-                writes, node_reads = (connection.writes, NODE_READS) if connection.is_logged_in else (NOTHING, NOTHING)
-                position = requests = answered = made_bytes = all_writes = 0
+                # Without the required login everything goes to `_answer`, which refuses it.
+                writes, path_reads = (connection.writes, PATH_READS) if connection.is_logged_in else (NOTHING, NOTHING)
+                position = requests = answered = made_bytes = 0
                 head_prefix = lane_op = None
                 may_stall = False
                 is_late = clock() >= ends_s
                 may_wait = MAY_WAIT if self._unread.is_full else MAY_BE_LONG
                 end = len(data)
                 while end - position >= 12:
-                    length, xid, op = unpack(data, position)
+                    try:
+                        length, xid, op, path_bytes = unpack(data, position)
+                    except struct.error:  # nothing follows the header, as in a ping
+                        length, xid, op, path_bytes = unpack(data[position:] + bytes(4))
                     frame_end = position + 4 + length
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
                         break
@@ -217,32 +221,20 @@ class Pipeline:
                     if (is_late or op in may_wait or (pending and op in GATED)) and (
                         op not in gated or (connection.is_serializable and op != SYNC)
                     ):
-                        if op == GET_DATA:  # what it costs, in small reads
-                            cost = 1 + len(nodes.get(data[position + 16 : frame_end - 1], b"")) // DATA_BYTES_PER_READ
-                        else:
-                            cost = self._cost_of(connection, op, data, position, frame_end)
-                        if pending and (op in WAITS_ALONE or (op in GATED and op not in connection.writes)):
-                            # No budget can defer a read that queues behind writes. Of `READS_BEHIND_WRITES`, each
-                            # connection has the share that it has of the outstanding writes.
-                            all_writes = all_writes or self._backend.outstanding
-                            own_writes = connection.sequence - connection.answered_sequence or 1
-                            reads = len(pending) - own_writes + 1
-                            if reads * cost * all_writes > READS_BEHIND_WRITES * own_writes or op in WAITS_ALONE:
-                                connection.waits_for_writes = True
-                                break
-                        is_long = cost > LONG_COST or op in WAITS_ALONE
-                        if (is_late or is_long) and (
-                            lane := self._lane_to_wait_in(connection, op, is_long, position, end, is_late, turn)
-                        ) is not None:
+                        if pending and self._waits_for_writes(connection, op, data, position, frame_end, len(commands)):
+                            connection.waits_for_writes = True
+                            break
+                        lane = self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn)
+                        if lane is not None:
                             self._queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
                             position, may_stall = end, True
                             break
-                    if has_rules and node_reads:
+                    if has_rules and path_reads:
                         if (
                             op == lane_op
                             and lane_bucket.level >= 1
                             and data.startswith(lane_prefix, position + 16, frame_end)
-                            and data[position + 15] >= len(lane_prefix)  # the low byte of the path's length
+                            and path_bytes >= len(lane_prefix)
                         ):
                             lane_bucket.level -= 1
                             lane_bucket.served += 1
@@ -301,38 +293,37 @@ class Pipeline:
                             note_heard(live.session_id)
                         break
                     requests += 1
-                    if op in node_reads and not pending and length > PATH_READ_BYTES and verdict:
-                        # getData and exists of a node that anyone may read: a look into the dictionary and a join.
-                        path = data[position + 16 : frame_end - 1]
-                        node = nodes.get(path)
-                        if (
-                            node is not None
-                            and path not in acls
-                            and unpack_int(data, position + 12)[0] == length - PATH_READ_BYTES
-                            and (not data[frame_end - 1] or self._try_watch(connection, path))
-                        ):
-                            if op == EXISTS:
-                                node = node[-STAT_BYTES:]
-                            append(pack(REPLY_HEADER_BYTES + len(node), xid, zxid, 0))
-                            append(node)
-                            answered += 1
-                            made_bytes += len(node) + REPLY.size
-                            position = frame_end
-                            if made_bytes < OUTPUT_SLICE_BYTES:
-                                continue
-                    elif op == PING and node_reads and not pending and connection.listener is None:
+                    if op in path_reads and not pending and length == PATH_READ_BYTES + path_bytes:
+                        flag_at = frame_end - 1
+                        position, path = frame_end, data[position + 16 : flag_at]
+                        if data[flag_at]:
+                            error, body, stat = self._read_and_watch(connection, op, path, verdict)
+                        else:
+                            error, body, stat = read(tree, op, path, connection.identities, verdict)
+                        length = REPLY_HEADER_BYTES + len(body) + len(stat)
+                        out.append(pack(length, xid, zxid, error))
+                        out.append(body)
+                        if stat:
+                            out.append(stat)
+                        answered += 1
+                        made_bytes += 4 + length
+                        if made_bytes < UNCHECKED_REPLY_BYTES:
+                            continue
+                        if connection.is_blocked:
+                            connection.waiting_bytes += made_bytes  # what it has asked for may wait for it
+                    elif op == PING and path_reads and not pending and connection.listener is None:
                         connection.put(pack(REPLY_HEADER_BYTES, PING_XID, zxid, 0))
                         position = frame_end
-                    if position != frame_end:
-                        if commands:
+                    else:
+                        if commands and op not in path_reads:
                             propose(commands)
                             commands = []
                         record = data[position + 12 : frame_end]
                         position = frame_end
                         may_stall = True
                         self._answer(connection, xid, op, record)
-                        if not node_reads and connection.is_logged_in:
-                            writes, node_reads = connection.writes, NODE_READS
+                        if not path_reads and connection.is_logged_in:
+                            writes, path_reads = connection.writes, PATH_READS
                         pending = connection.pending
                     connection.out_bytes += made_bytes
                     made_bytes = 0
@@ -355,7 +346,7 @@ class Pipeline:
                         propose(commands)
                         commands = []
                     self._keep_rest(connection, data[position:])
-                if connection.out or may_stall or position != end:
+                if out or may_stall or position != end:
                     to_settle.append((connection, answered, answered == requests and position == end and not may_stall))
             except Exception:
                 log.failure("internal error while serving a client; closing its connection")
@@ -369,32 +360,52 @@ class Pipeline:
             self._settle(to_settle, started, held_s)
         self._scheduler.spent(ends_s)
 
-    def _lane_to_wait_in(
-        self, connection: ClientConnection, op: int, is_long: bool, start: int, end: int, is_late: bool, turn: Hashable
-    ) -> Hashable:
-        """None if the first of the requests from `start` to `end` is served now. A long one also waits for its kind."""
-        if connection.is_own:
-            return None  # it is part of an HTTP request, which has had its turn
-        has_turn = turn is not None and not start
-        if is_long:
-            must_wait = is_late or self._scheduler.is_waiting(op) or self._unread.is_full
-            return op if must_wait and not (has_turn and turn == op) else None
-        if has_turn:
-            return None
-        return "bulk" if end - start > BULK_BYTES else "small"
+    def _waits_for_writes(
+        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, unproposed: int
+    ) -> bool:
+        """Whether the request in `data[start:end]` is left unread until its session's writes are answered.
 
-    def _cost_of(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> int:
-        """About how many small reads take as long as the request in `data[start:end]`, which is no getData."""
-        if op in LISTS:
-            return 1 + self._answer_bytes(connection, op, data[start + 12 : end]) // LIST_BYTES_PER_READ
-        return 1
-
-    def _try_watch(self, connection: ClientConnection, path: bytes) -> bool:
-        """Set the watch of a read on the fast path. False, and nothing done, if `Answers` might refuse it."""
-        if not self._limiter.has_room_for_watch(connection, path):
+        No budget can defer a read that queues behind writes. Of `READS_BEHIND_WRITES`, each connection has the share
+        that it has of the outstanding writes. A list counts as not cached: by its turn it may not be.
+        """
+        if op in WAITS_ALONE:
+            return True
+        if op not in GATED or op in connection.writes:
             return False
-        self._state.watches.add_data(path, connection)
-        return True
+        cost = 1
+        if op in LARGE_READS:
+            answer_bytes = self._answer_bytes(connection, op, data[start + 12 : end])
+            cost += answer_bytes // (LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ)
+        own_writes = connection.sequence - connection.answered_sequence or 1
+        reads = len(connection.pending or ()) - own_writes + 1
+        return reads * cost * (self._backend.outstanding + unproposed) > READS_BEHIND_WRITES * own_writes
+
+    def _lane_to_wait_in(
+        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
+    ) -> Hashable:
+        """None if the request in `data[start:end]` is served now. One that is long to make also waits for its kind."""
+        is_short_of_room = is_late or self._unread.is_full
+        if connection.is_own or not (is_short_of_room or self._scheduler.is_waiting(op)):
+            return None  # an own one is part of an HTTP request, which has had its turn
+        has_turn = turn is not None and not start
+        cost = 1  # in small reads
+        if op in LARGE_READS:
+            record = data[start + 12 : end]
+            answer_bytes = self._answer_bytes(connection, op, record)
+            cost += int(answer_bytes * self._share_to_encode(op, record)) // LIST_BYTES_PER_READ
+            if is_short_of_room:
+                cost += answer_bytes // DATA_BYTES_PER_READ
+        if cost > LONG_COST or op in WAITS_ALONE:
+            return None if has_turn and turn == op else op
+        if has_turn or not is_late:
+            return None
+        return "bulk" if len(data) - start > BULK_BYTES else "small"
+
+    def _share_to_encode(self, op: int, record: bytes) -> float:
+        """How much of the answer to one of `LARGE_READS` is made entry by entry, as things are."""
+        if op in CHILD_READS:
+            return self._tree.child_lists.share_to_encode(record[INT.size : -1] or b"/")
+        return op in LISTS
 
     def _to_serve(self, connection: ClientConnection, data: bytes) -> bytes:
         """The part of `data` that is requests to be served now, with what was kept in front of it."""
@@ -494,7 +505,7 @@ class Pipeline:
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
                 if op in LISTS and connection.pending:
                     send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_COST * LIST_BYTES_PER_READ)
-            self._in_turn(connection, PING_XID if op == Op.PING else xid, send, record)
+            self._in_turn(connection, PING_XID if op == PING else xid, send, record)
         elif op == Op.AUTH:
             self._auth(connection, xid, record)
         elif op == Op.SASL:
@@ -525,17 +536,18 @@ class Pipeline:
         scheduler.spent(ends_s)
 
     def _answer_bytes(self, connection: ClientConnection, op: int, record: bytes) -> int:
-        """About how much a read of a path is answered with, as things are."""
+        """About how much one of `LARGE_READS` is answered with, as things are."""
         tree = self._tree
-        if op == Op.GET_EPHEMERALS:
-            session = tree.sessions.get(connection.session_id)
-            paths = (session.ephemerals if session else None) or ()
-            return len(paths) * (INT.size + len(next(iter(paths), b"")))
+        path = record[INT.size : -1] or b"/"
+        if op == GET_DATA:
+            return len(tree.nodes.get(path, b""))
+        if op in CHILD_READS:
+            return tree.children_bytes.get(path, 0) + INT.size * len(tree.children.get(path, ())) + STAT_BYTES
         if op == Op.GET_ACL:
             return size_bytes(tree.acls.get(record[INT.size :], ()))
-        path = record[INT.size : -1] or b"/"
-        names_bytes = tree.children_bytes.get(path, 0) + INT.size * len(tree.children.get(path, ()))
-        return len(tree.nodes.get(path, b"")) + names_bytes
+        session = tree.sessions.get(connection.session_id)
+        paths = (session.ephemerals if session else None) or ()
+        return len(paths) * (INT.size + len(next(iter(paths), b"")))
 
     def _in_turn(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
         """Answer now, or behind the session's own writes that are not applied yet."""
@@ -550,10 +562,14 @@ class Pipeline:
 
         def send(connection: ClientConnection, xid: int, record: bytes) -> None:
             try:
-                error, body = answer(connection, record)
+                reply = answer(connection, record)
             except JuteError:
-                error, body = ErrorCode.MARSHALLING_ERROR, b""
-            connection.put(reply_frame(xid, self._tree.zxid, error, body))
+                reply = ErrorCode.MARSHALLING_ERROR, b""
+            body, stat = reply[1], reply[2] if len(reply) == 3 else b""
+            body_bytes = len(body) + len(stat)
+            connection.put(REPLY.pack(REPLY_HEADER_BYTES + body_bytes, xid, self._tree.zxid, reply[0]))
+            connection.out += body, stat  # not joined here: it may be large
+            connection.out_bytes += body_bytes
 
         return send
 

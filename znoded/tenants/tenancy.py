@@ -161,12 +161,15 @@ class Tenancy:
         tenants = self._state.tree.tenants
         if tenants is None:
             return True
-        fresh_ms = self._state.monotonic_ms() - WATCHES_FORGOTTEN_MS
-        for tenant, count in Counter(filter(None, map(tenants.of, paths))).items():
+        counts: dict[Tenant, int] = {}  # a Counter takes longer to make than a read takes
+        for tenant in filter(None, map(tenants.of, paths)):
+            counts[tenant] = counts.get(tenant, 0) + 1
+        for tenant, count in counts.items():
             if tenant.policy.max_watches is None:
                 continue
             usage = self.of(tenant)
             if not are_restored:
+                fresh_ms = self._state.monotonic_ms() - WATCHES_FORGOTTEN_MS
                 count += sum(watches for watches, at_ms in usage.elsewhere.values() if at_ms > fresh_ms)
             if self.watches_here(tenant) + count > tenant.policy.max_watches:
                 tenant.quota_refusals += 1

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from znoded.access.rates import Bucket
-from znoded.jute.multi import MultiReadRequest, MultiRequest
+from znoded.jute.multi import MultiRequest
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
@@ -21,6 +21,7 @@ from znoded.server.request_rules import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, 
 from znoded.server.state import ServerState
 from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged
 from znoded.tree.acl import READ, WRITE
+from znoded.tree.reads import reads_in
 from znoded.tree.tenants.state import Tenants
 
 _UNCHECKED: Verdict = (UNCHECKED, None, b"", UNLIMITED)
@@ -106,13 +107,15 @@ class Throttle:
     ) -> Verdict:
         """Each operation counts. A multi waits for one token of the tenant that is most in debt, and owes the rest."""
         perm = WRITE if op == Op.MULTI else READ
+        record = data[start + 12 : end]
         try:
-            operations = (
-                (MultiRequest if perm == WRITE else MultiReadRequest).decode(Reader(data[start + 12 : end])).ops
-            )
+            if perm == WRITE:
+                named = [getattr(request, "path", None) for _, request in MultiRequest.decode(Reader(record)).ops]
+            else:
+                named = [path for _, path in reads_in(record)]
         except JuteError:
             return _UNCHECKED
-        paths = Counter(getattr(request, "path", None) or b"" for _, request in operations)
+        paths = Counter([path or b"" for path in named])
         costs = self._tenancy.costs(perm, paths, connection.identities)
         paid = next((key for key in costs if connection.prepaid and connection.prepaid_at is key[1]), None)
         if paid is not None:

@@ -137,15 +137,15 @@ class ChildLists:
         self.kept.move_to_end(parent)
         return kept.encoded
 
-    def names_to_encode(self, parent: bytes) -> int:
-        """About how many names `encoded` would have to encode now."""
+    def share_to_encode(self, parent: bytes) -> float:
+        """About how much of the list `encoded` would have to encode now, from 0 to 1."""
         kept = self.kept.get(parent)
         if kept is not None and not (kept.added or kept.removed):
             return 0
-        count = len(self._tree.children.get(parent, ()))
         if kept is None or kept.blocks is None or kept.blocks.is_sparse:
-            return count
-        return min(count, len(kept.added) + BLOCK_NAMES * len(kept.removed))
+            return 1
+        count = len(self._tree.children.get(parent, ()))
+        return min(1, (len(kept.added) + BLOCK_NAMES * len(kept.removed)) / (count or 1))
 
     def _encode_and_keep(self, parent: bytes, old: _KeptList | None) -> bytes:
         tree, pulse = self._tree, self._tree.pulse

@@ -5,62 +5,64 @@ Paths are not checked: one that cannot be is just not there (protocol facts 2). 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import struct
 from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MULTI_END, MULTI_HEADER, MultiReadRequest
+from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op
-from znoded.jute.primitives import JuteError, Reader, encode_int, encode_strings, encode_ustring, encode_vector
-from znoded.jute.records import ACL_VECTOR, PathWatchRequest
+from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings, encode_ustring, encode_vector
+from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import ADMIN, OPEN_ACL, READ, Identities, allowed, redacted, shown_user
 from znoded.tree.pulse import paced
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.znode import stat_of
+from znoded.tree.znode import STAT_BYTES, stat_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 Reply: TypeAlias = tuple[int, bytes]
-#: Takes the tree, the path and who is asking.
-Read: TypeAlias = Callable[["Tree", bytes, Identities], Reply]
+#: The same with the record in two parts, so that a long list is not copied to put a Stat behind it.
+SplitReply: TypeAlias = tuple[int, bytes, bytes]
 
 #: What Java's trim takes away at both ends.
 BLANKS = bytes(range(0x21))
 
-_SUCCESS_HEADER = {op: MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (Op.GET_DATA, Op.GET_CHILDREN)}
+EXISTS, GET_DATA, GET_CHILDREN = int(Op.EXISTS), int(Op.GET_DATA), int(Op.GET_CHILDREN)
+_STAT = slice(-STAT_BYTES, None)
+_NO_AUTH: SplitReply = (int(ErrorCode.NO_AUTH), b"", b"")
+_NO_NODE: SplitReply = (int(ErrorCode.NO_NODE), b"", b"")
+_BAD_ARGUMENTS: SplitReply = (int(ErrorCode.BAD_ARGUMENTS), b"", b"")
+
+#: By the ops that a multiRead may have.
+_SUCCESS_HEADER = {op: MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (GET_DATA, GET_CHILDREN)}
+_ERROR_HEADER = {err: MULTI_HEADER.pack(Op.ERROR, False, err) for err, _, _ in (_NO_AUTH, _NO_NODE)}
+#: The op and the end mark of a `MULTI_HEADER`, and the length of the path behind it.
+_MULTI_READ_HEAD = struct.Struct(">i?4xi")
+#: A multiRead calls the pulse after so many parts of its reply, two for each read.
+_PARTS_PER_PULSE = 128
 
 
-def get_data(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op getData: the data and the Stat, which is how a znode is stored."""
-    if tree.tenants is not None and not tree.tenants.allows(READ, path, identities):
-        return ErrorCode.NO_AUTH, b""
+def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int = False) -> SplitReply:
+    """ops getData, exists, getChildren and getChildren2, without their watches. The empty path is the root's.
+
+    `has_role`: it is known that the roles, if there are any, allow it. Only exists takes a NUL for a bad argument.
+    """
+    path = path or b"/"
+    if not (has_role or tree.roles_let_read(path, identities)):
+        return _BAD_ARGUMENTS if op == EXISTS and 0 in path else _NO_AUTH
     node = tree.nodes.get(path)
     if node is None:
-        return ErrorCode.NO_NODE, b""
-    if not allowed(tree.acls.get(path), READ, identities):
-        return ErrorCode.NO_AUTH, b""
-    return ErrorCode.OK, (tree.shown_config or node) if path == CONFIG else node
-
-
-def exists(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op exists: the Stat. This one looks at the path: a NUL is a bad argument."""
-    if b"\0" in path:
-        return ErrorCode.BAD_ARGUMENTS, b""
-    err, node = get_data(tree, path, identities)
-    return err, stat_of(node)
-
-
-def get_children(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op getChildren: the names of the children, in no order."""
-    err, _ = get_data(tree, path, identities)
-    return err, b"" if err else tree.child_lists.encoded(path)
-
-
-def get_children2(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op getChildren2: the names of the children and the Stat."""
-    err, node = get_data(tree, path, identities)
-    return err, b"" if err else tree.child_lists.encoded(path) + stat_of(node)
+        return _BAD_ARGUMENTS if op == EXISTS and 0 in path else _NO_NODE
+    if path in tree.acls and not allowed(tree.acls[path], READ, identities):
+        return _NO_AUTH
+    if tree.shown_config and path == CONFIG:
+        node = tree.shown_config
+    if op == GET_DATA:
+        return 0, node, b""  # a znode is stored as its data and its Stat
+    if op == EXISTS:
+        return 0, node[_STAT], b""
+    return 0, tree.child_lists.encoded(path), b"" if op == GET_CHILDREN else node[_STAT]
 
 
 def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:
@@ -82,7 +84,7 @@ def get_all_children_number(tree: Tree, path: bytes, identities: Identities) -> 
 
     The children of a znode that the roles hide are not counted.
     """
-    err, _ = get_data(tree, path or b"/", identities)
+    err, _, _ = read(tree, GET_DATA, path, identities)
     if err:
         return err, b""
     if path in (b"", b"/") and tree.tenants is None:
@@ -111,35 +113,57 @@ def get_ephemerals(tree: Tree, session_id: int, prefix: bytes | None, identities
     )
 
 
+def reads_in(record: bytes) -> list[tuple[int, bytes | None]]:
+    """The op and the path of each read in the record of a multiRead. Raises JuteError."""
+    found: list[tuple[int, bytes | None]] = []
+    unpack, head_bytes = _MULTI_READ_HEAD.unpack_from, _MULTI_READ_HEAD.size
+    record += bytes(INT.size)  # no path follows the end mark
+    at = 0
+    try:
+        while True:
+            op, is_end, path_bytes = unpack(record, at)
+            if is_end:
+                return found
+            if op not in _SUCCESS_HEADER or path_bytes < -1:
+                raise JuteError(f"op {op} with a path of {path_bytes} bytes in a multiRead")
+            path_at = at + head_bytes
+            if path_bytes < 0:
+                found.append((op, None))
+                at = path_at + 1
+            else:
+                at = path_at + path_bytes + 1  # the watch flag means nothing here
+                found.append((op, record[path_at : at - 1]))
+    except struct.error:
+        raise JuteError("a multiRead without an end mark") from None
+
+
 def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: int) -> Reply:
     """op multiRead: a result of each getData and getChildren; one that fails does not touch the others.
 
     A reply of more than `limit_bytes` is refused: a small request can ask for the same large znode ever again.
     """
     try:
-        operations = MultiReadRequest.decode(Reader(record)).ops
+        operations = reads_in(record)
     except JuteError:
         return ErrorCode.MARSHALLING_ERROR, b""
+    has_role = tree.tenants is None
     parts: list[bytes] = []
-    reply_bytes = 0
-    replies: dict[tuple[int, bytes], Reply] = {}
-    for op, request in operations:
-        tree.pulse()
-        assert isinstance(request, PathWatchRequest)
-        if request.path is None:
+    for op, path in operations:
+        if path is None:
             return ErrorCode.MARSHALLING_ERROR, b""
-        if (op, request.path) not in replies:
-            read = get_data if op == Op.GET_DATA else get_children
-            replies[op, request.path] = read(tree, request.path or b"/", identities)
-        err, body = replies[op, request.path]
+        if not len(parts) % _PARTS_PER_PULSE:
+            tree.pulse()
+        err, body, _ = read(tree, op, path, identities, has_role)
         if err:
-            parts.append(MULTI_HEADER.pack(Op.ERROR, False, err) + encode_int(err))
-        else:
-            parts += (_SUCCESS_HEADER[op], body)
-            reply_bytes += len(body)
-            if reply_bytes > limit_bytes:
-                return ErrorCode.QUOTA_EXCEEDED, b""
-    return ErrorCode.OK, b"".join([*parts, MULTI_END])
+            parts += _ERROR_HEADER[err], encode_int(err)
+            continue
+        parts.append(_SUCCESS_HEADER[op])
+        parts.append(body)
+        limit_bytes -= len(body)
+        if limit_bytes < 0:
+            return ErrorCode.QUOTA_EXCEEDED, b""
+    parts.append(MULTI_END)
+    return 0, b"".join(parts)
 
 
 def who_am_i(identities: Identities) -> Reply:

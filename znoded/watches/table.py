@@ -240,10 +240,15 @@ class Watches(Generic[W]):
         """How many paths `watcher` watches, in whatever ways."""
         return len(self._ways.get(watcher, ()))
 
-    def unwatched(self, paths: Iterable[bytes], watcher: W) -> set[bytes]:
-        """Those of the paths that `watcher` does not watch in any way."""
-        watched = self._ways.get(watcher, ())
-        return {path for path in paths if path not in watched}
+    def usage_with(self, paths: Iterable[bytes], watcher: W) -> tuple[set[bytes], int, int]:
+        """Those of the paths that `watcher` does not watch in any way, and `count_of` and `bytes_of` once it does."""
+        watched, size_bytes = self._ways.get(watcher, ()), self._path_bytes.get(watcher, 0)
+        added: set[bytes] = set()
+        for path in paths:
+            if path not in watched and path not in added:
+                added.add(path)
+                size_bytes += len(path)
+        return added, len(watched) + len(added), size_bytes
 
     def count_in(self, top: bytes) -> int:
         """Pairs of path and watcher at and below the top-level znode with this name."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.jute.records import Acl
@@ -17,7 +17,7 @@ from znoded.tree.paths import check_name, check_path
 from znoded.tree.refusal import Refused
 
 POLICY_BYTES = 64 * 1024
-#: Each request goes through them.
+#: Each request goes through their different lengths.
 PREFIXES_MOST = 100
 IDENTITIES_MOST = 1000
 
@@ -57,6 +57,11 @@ class Policy:
     secrets: str = "off"
     roles: Roles | None = None
     prefixes: tuple[Roles, ...] = ()
+    _prefixes_by_length: dict[int, dict[bytes, Roles]] = field(default_factory=dict, init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        for roles in self.prefixes:
+            self._prefixes_by_length.setdefault(len(roles.path), {})[roles.path] = roles
 
     @property
     def limits(self) -> dict[str, Any]:
@@ -65,8 +70,8 @@ class Policy:
 
     def roles_at(self, path: bytes) -> Roles | None:
         """The roles of the longest prefix of `path` that names any."""
-        for roles in self.prefixes:
-            if _is_within(path, roles.path):
+        for length, by_path in self._prefixes_by_length.items():
+            if path[length : length + 1] in (b"", b"/") and (roles := by_path.get(path[:length])):
                 return roles
         return self.roles
 
@@ -112,7 +117,7 @@ def _object(value: Any, where: str, keys: Collection[str] | None = None) -> dict
     for key in value:
         if keys is not None and key not in keys:
             raise InvalidPolicy(f"{where} has the unknown key {key[:80]!r}; the keys are {', '.join(keys)}")
-    return {key: field for key, field in value.items() if field is not None}
+    return {key: each for key, each in value.items() if each is not None}
 
 
 def _size(key: str, value: Any) -> int:
