@@ -9,7 +9,7 @@ from urllib.request import urlopen
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.hashes import SHA384
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from kazoo.client import KazooClient
 from OpenSSL import SSL
@@ -63,7 +63,6 @@ class Client:
     def __init__(self, server, version=SSL.TLS1_3_VERSION, port=None, header=b""):
         context = SSL.Context(SSL.TLS_METHOD)
         context.set_max_proto_version(version)
-        context.set_tls13_ciphersuites(b"TLS_AES_128_GCM_SHA256")
         context.use_certificate_file(server.client)
         context.use_privatekey_file(server.client)
         self.secrets = secrets = {}
@@ -200,24 +199,34 @@ def test_a_damaged_record_ends_only_its_connection(connect):
 
 def expand(secret, label, size_bytes):
     info = size_bytes.to_bytes(2) + bytes([6 + len(label)]) + b"tls13 " + label + b"\0"
-    return HKDFExpand(SHA256(), size_bytes, info).derive(secret)
+    return HKDFExpand(SHA384(), size_bytes, info).derive(secret)
 
 
 def sealed(secret, number, kind, content):
     """A record of TLS 1.3, made by hand: pyOpenSSL cannot send a KeyUpdate."""
     header = APPLICATION_DATA + b"\x03\x03" + (len(content) + 17).to_bytes(2)
     nonce = (int.from_bytes(expand(secret, b"iv", 12)) ^ number).to_bytes(12)
-    return header + AESGCM(expand(secret, b"key", 16)).encrypt(nonce, content + kind, header)
+    return header + AESGCM(expand(secret, b"key", 32)).encrypt(nonce, content + kind, header)
 
 
 def test_a_client_may_update_its_keys(connect):
     client = connect().open_session()
+    assert client.tls.get_cipher_name() == "TLS_AES_256_GCM_SHA384"
     secret = bytes.fromhex(client.secrets[b"CLIENT_TRAFFIC_SECRET_0"].decode())
     for xid in range(1, 4):
         update = sealed(secret, 1, HANDSHAKE, KEY_UPDATE_REQUESTED)
-        secret = expand(secret, b"traffic upd", 32)
+        secret = expand(secret, b"traffic upd", 48)
         client.socket.sendall(update + sealed(secret, 0, APPLICATION_DATA, get_data(xid, b"/large")))
         assert data_of(client.reply().body)[0] == LARGE
+
+
+def test_a_client_that_leaves_a_key_update_unfinished_is_closed_when_it_is_to_be_answered(connect):
+    """OpenSSL encrypts nothing meanwhile, and the answers would pile up without backpressure."""
+    client = connect().open_session()
+    secret = bytes.fromhex(client.secrets[b"CLIENT_TRAFFIC_SECRET_0"].decode())
+    unfinished = sealed(secret, 2, HANDSHAKE, KEY_UPDATE_REQUESTED[:-1])
+    client.socket.sendall(sealed(secret, 1, APPLICATION_DATA, ping()) + unfinished)
+    assert client.socket.recv(1) == b""
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
