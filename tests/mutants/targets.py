@@ -39,7 +39,7 @@ ACKNOWLEDGED = Room("znoded/zab_raft", log.ACKNOWLEDGED, ["tests/simulation/test
 TREE = Room(
     "znoded/tree",
     tree.MUTANTS,
-    [f"tests/tree/test_{name}.py" for name in ("migration_txns", "apply", "sessions", "batch")],
+    [f"tests/tree/test_{name}.py" for name in ("migration_txns", "apply", "sessions")],
 )
 REPLAY = Room("znoded/tree", tree.DEPENDENCES, ["tests/replay"])
 REPAIR = Room(

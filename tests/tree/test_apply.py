@@ -111,3 +111,8 @@ def test_no_bytes_make_apply_raise(steps: list[tuple[int, int, int, bytes, bytes
     house.tree.apply(10, raw)
     assert house.tree.undo is None
     house.tree.take_changes()
+
+
+def test_a_batch_goes_on_behind_a_command_without_a_head(house: World) -> None:
+    applied = house.tree.apply_batch(9, [b"short", encode_command(5, 7, 0, 1, Op.DELETE, b"", b"")])
+    assert [(error, house.tree.zxid) for *_, error, _ in applied] == [(MARSHALLING, 9), (ErrorCode.SESSION_EXPIRED, 10)]

@@ -46,8 +46,9 @@ def outcome(decode, *arguments):
 def fields_of(request):
     if isinstance(request, DeleteRequest | CheckRequest):
         return request.path, request.version
-    rest = (request.version,) if isinstance(request, SetDataRequest) else (request.acl, request.flags)
-    return request.path, encode_buffer(request.data), *rest
+    if isinstance(request, SetDataRequest):
+        return request.path, encode_buffer(request.data), request.version
+    return request.path, encode_buffer(request.data), request.acl, request.flags, getattr(request, "ttl_ms", None)
 
 
 def by_record(kind, record):
@@ -70,14 +71,14 @@ def by_multi_record(record):
     ops = MultiRequest.decode(Reader(record)).ops
     if any(each.path is None or (isinstance(each, CreateRequest) and each.acl is None) for _, each in ops):
         raise JuteError
-    return [(op, fields_of(each), getattr(each, "ttl_ms", None)) for op, each in ops]
+    return [(op, fields_of(each)) for op, each in ops]
 
 
 @settings(max_examples=60)
 @given(st.lists(operations, max_size=3))
 def test_a_multi_has_the_operations_of_its_record(ops):
     def without_ends(record):
-        return [(op, fields[:-1], ttl_ms) for op, fields, ttl_ms in multi_ops(record)]
+        return [(op, fields[:-1]) for op, fields in multi_ops(b"abc" + record, 3)]
 
     for record in variants(MultiRequest(tuple(ops)).encode()):
         assert outcome(without_ends, record) == outcome(by_multi_record, record)

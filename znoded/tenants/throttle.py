@@ -10,10 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from znoded.access.rates import Bucket
-from znoded.jute.multi import MultiRequest
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
-from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.jute.primitives import INT, JuteError
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, WRITES, ClientConnection
 from znoded.server.held import HeldPings
 from znoded.server.leases import Leases
@@ -22,6 +21,7 @@ from znoded.server.state import ServerState
 from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged
 from znoded.tree.acl import READ, WRITE
 from znoded.tree.reads import reads_in
+from znoded.tree.request_fields import multi_ops
 from znoded.tree.tenants.state import Tenants
 
 _UNCHECKED: Verdict = (UNCHECKED, None, b"", UNLIMITED)
@@ -110,7 +110,7 @@ class Throttle:
         record = data[start + 12 : end]
         try:
             if perm == WRITE:
-                named = [getattr(request, "path", None) for _, request in MultiRequest.decode(Reader(record)).ops]
+                named = [fields[0] for _, fields in multi_ops(record, 0)]
             else:
                 named = [path for _, path in reads_in(record)]
         except JuteError:

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, EventType
-from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.jute.primitives import INT, JuteError
 from znoded.jute.stat import STAT
 from znoded.tree import keyspace, memory, quota
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, check_name, is_plain_name
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import create_fields
+from znoded.tree.request_fields import CreateFields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
@@ -21,7 +21,7 @@ from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, INT32_MAX, NO_O
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
-    from znoded.tree.tree import ClientOp, Tree
+    from znoded.tree.tree import Act, Tree
 
 #: The longest life of a TTL node, in ms: 40 bits, about 34.8 years.
 MAX_TTL_MS = (1 << 40) - 1
@@ -43,12 +43,11 @@ _pack_int, _pack_stat = INT.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
-def _create_op(*, with_stat: bool = True, is_container: bool = False, with_ttl: bool = False) -> ClientOp:
-    """One of the four ops. The reply is the path, and perhaps the Stat."""
+def _create_op(*, with_stat: bool, is_container: bool = False) -> Act:
+    """The reply is the path, and perhaps the Stat."""
 
-    def create(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-        path, data, acl, flags, end = create_fields(record, 0)
-        ttl_ms = Reader(record, end).long() if with_ttl else None
+    def create(tree: Tree, session: Session, identities: bytes, fields: CreateFields) -> bytes:
+        path, data, acl, flags, ttl_ms, _ = fields
         acl = None if acl is OPEN_ACL else acl or ()
         path, stat = create_node(tree, session, identities, path, data, acl, flags, is_container, ttl_ms)
         return _pack_int(len(path)) + path + stat if with_stat else _pack_int(len(path)) + path
@@ -57,10 +56,10 @@ def _create_op(*, with_stat: bool = True, is_container: bool = False, with_ttl: 
 
 
 create = _create_op(with_stat=False)
-create2 = _create_op()
+#: And createTTL.
+create2 = _create_op(with_stat=True)
 #: The op makes the container, and the flags are only looked at for a sequence number.
-create_container = _create_op(is_container=True)
-create_ttl = _create_op(with_ttl=True)
+create_container = _create_op(with_stat=True, is_container=True)
 
 
 def create_node(

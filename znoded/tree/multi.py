@@ -13,10 +13,10 @@ from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
 from znoded.tree.check import check
 from znoded.tree.create import create_node
-from znoded.tree.delete import delete_node
+from znoded.tree.delete import delete
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, multi_ops
-from znoded.tree.set_data import set_node
+from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, MultiOps
+from znoded.tree.set_data import set_data
 from znoded.tree.undo import Undo
 
 if TYPE_CHECKING:
@@ -29,24 +29,23 @@ _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
 )
 
 
-def multi(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+def multi(tree: Tree, session: Session, identities: bytes, operations: MultiOps) -> bytes:
     """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
-    operations = multi_ops(record)
     results: list[bytes] = []
     try:
         with Undo(tree):
-            for op, fields, ttl_ms in operations:
+            for op, fields in operations:
                 tree.pulse()
                 if op == DELETE:
-                    delete_node(tree, identities, fields[0], fields[1])
+                    delete(tree, session, identities, fields)
                     results.append(_DELETED)
                 elif op == SET_DATA:
-                    results.append(_SET + set_node(tree, identities, fields[0], fields[1], fields[2]))
+                    results.append(_SET + set_data(tree, session, identities, fields))
                 elif op == CHECK:
                     check(tree, identities, fields[0], fields[1])
                     results.append(_CHECKED)
                 else:
-                    path, data, acl, flags, _ = fields
+                    path, data, acl, flags, ttl_ms, _ = fields
                     # In a multi the flags say more than the op.
                     if flags == _CONTAINER_FLAGS:
                         op, ttl_ms = _CREATE_CONTAINER, None

@@ -41,19 +41,19 @@ class Asked(NamedTuple):
     operator: Identity | None = None
 
 
-def reconfig(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+def reconfig(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
     """op reconfig as a client sends it, at a member that stands alone: no leader decided it."""
     ReconfigRequest.decode(Reader(record))
     raise Refused(ErrorCode.UNIMPLEMENTED if tree.options.reconfig else ErrorCode.RECONFIG_DISABLED)
 
 
-def decided_reconfig(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+def decided_reconfig(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
     """A reconfig that its leader decided: the reply is that of getData for CONFIG."""
     reader = Reader(record)
     err, roster, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
         raise Refused(_error_code(err))
-    return _show(tree, time_ms, roster, text)
+    return _show(tree, tree.time_ms, roster, text)
 
 
 def set_roster(tree: Tree, session_id: int, attach: int, record: bytes) -> None:

@@ -16,8 +16,14 @@ from znoded.jute.primitives import INT, NULL, JuteError, Reader
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import OPEN_ACL, OPEN_ACL_RECORD, Acls
 
-#: The op, what its function here gives, and the time to live of a createTTL.
-MultiOp: TypeAlias = tuple[int, tuple[Any, ...], int | None]
+#: Path, data, ACL, flags, time to live in ms, end.
+CreateFields: TypeAlias = tuple[bytes | None, bytes, Acls | None, int, int | None, int]
+#: Path, data, version, end.
+SetFields: TypeAlias = tuple[bytes | None, bytes, int, int]
+#: Path, version, end.
+VersionFields: TypeAlias = tuple[bytes | None, int, int]
+#: Each op with its fields.
+MultiOps: TypeAlias = list[tuple[int, Any]]
 
 DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
 _CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER)))
@@ -30,7 +36,7 @@ _unpack_two_ints = struct.Struct(">ii").unpack_from
 _HEADER_BYTES = MULTI_HEADER.size
 
 
-def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
+def path_and_version(record: bytes, at: int) -> VersionFields:
     """A delete or a check."""
     try:
         (size,) = _unpack_int(record, at)
@@ -43,7 +49,7 @@ def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
         raise _truncated(record) from None
 
 
-def path_data_and_int(record: bytes, at: int) -> tuple[bytes | None, bytes, int, int]:
+def path_data_and_int(record: bytes, at: int) -> SetFields:
     """A setData, where the int is the version; or the start of a create, where it is the length of the ACL."""
     try:
         (size,) = _unpack_int(record, at)
@@ -63,8 +69,8 @@ def path_data_and_int(record: bytes, at: int) -> tuple[bytes | None, bytes, int,
         raise _truncated(record) from None
 
 
-def create_fields(record: bytes, at: int) -> tuple[bytes | None, bytes, Acls | None, int, int]:
-    """A create: path, data, ACL and flags. An open ACL is the object `OPEN_ACL`."""
+def create_fields(record: bytes, at: int) -> CreateFields:
+    """A create without a time to live. An open ACL is the object `OPEN_ACL`."""
     path, data, entries, end = path_data_and_int(record, at)
     acl_at = end - 4
     acl: Acls | None = OPEN_ACL
@@ -76,19 +82,24 @@ def create_fields(record: bytes, at: int) -> tuple[bytes | None, bytes, Acls | N
                 end += 8 + max(0, _unpack_two_ints(record, end)[1])
                 end += 4 + max(0, _unpack_int(record, end)[0])
             acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
-        return path, data, acl, _unpack_int(record, end)[0], end + 4
+        return path, data, acl, _unpack_int(record, end)[0], None, end + 4
     except struct.error:
         raise _truncated(record) from None
 
 
-def multi_ops(record: bytes) -> list[MultiOp]:
+def create_ttl_fields(record: bytes, at: int) -> CreateFields:
+    """A createTTL."""
+    path, data, acl, flags, _, end = create_fields(record, at)
+    return path, data, acl, flags, Reader(record, end).long(), end + 8
+
+
+def multi_ops(record: bytes, at: int) -> MultiOps:
     """The operations of a multi. As in ZooKeeper, a null path makes all of it malformed (protocol facts 8).
 
     So does a create with a null ACL, or with flags that its op cannot have; a createTTL only fails for these.
     """
-    ops: list[MultiOp] = []
+    ops: MultiOps = []
     fields: tuple[Any, ...]
-    at = 0
     while True:
         try:
             op, is_done, _ = _unpack_header(record, at)
@@ -97,9 +108,8 @@ def multi_ops(record: bytes) -> list[MultiOp]:
         if is_done:
             return ops
         at += _HEADER_BYTES
-        ttl_ms = None
         if op in _CREATES_WITHOUT_TTL:
-            path, _, acl, flags, at = fields = create_fields(record, at)
+            path, _, acl, flags, _, at = fields = create_fields(record, at)
             if acl is None or not 0 <= flags <= _CONTAINER_FLAGS:
                 raise JuteError(f"a create with a null ACL or flags {flags} in a multi")
         elif op in (DELETE, CHECK):
@@ -107,14 +117,12 @@ def multi_ops(record: bytes) -> list[MultiOp]:
         elif op == SET_DATA:
             path, _, _, at = fields = path_data_and_int(record, at)
         elif op == CREATE_TTL:
-            path, _, _, _, at = fields = create_fields(record, at)
-            ttl_ms = Reader(record, at).long()
-            at += 8
+            path, _, _, _, _, at = fields = create_ttl_fields(record, at)
         else:
             raise JuteError(f"op {op} in a multi")
         if path is None:
             raise JuteError("a null path in a multi")
-        ops.append((op, fields, ttl_ms))
+        ops.append((op, fields))
 
 
 def _acl(encoded: bytes) -> Acls | None:

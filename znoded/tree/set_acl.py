@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+def set_acl(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
     """op setACL: the reply is the Stat. Only the aversion moves, and no watch fires (protocol facts 4)."""
     request = SetAclRequest.decode(Reader(record))
     path = request.path
@@ -42,7 +42,7 @@ def set_acl(tree: Tree, time_ms: int, session: Session, identities: bytes, recor
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)
     acl_before = kept_acl(tree.acls.get(path))
-    tree.history.add((tree.zxid, time_ms, ChangeKind.ACL_CHANGED, path, before, node, acl_before, b""))
+    tree.history.add((tree.zxid, tree.time_ms, ChangeKind.ACL_CHANGED, path, before, node, acl_before, b""))
     tree.history.acl_changed(tree.zxid)
     tree.replace_acl(path, acl)
     return stat_of(node)

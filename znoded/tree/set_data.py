@@ -10,7 +10,7 @@ from znoded.tree.acl import WRITE
 from znoded.tree.history.block import DATA_CHANGED
 from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import path_data_and_int
+from znoded.tree.request_fields import SetFields
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
 from znoded.tree.znode import DATA_FIELDS, INT32_MAX, KEPT_WITH_DATA, STAT_BYTES, next_version, owner_of
@@ -25,14 +25,11 @@ _STAT_AT = -STAT_BYTES
 _FIRST_RESERVED = quota.ROOT_SLASH
 
 
-def set_data(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
-    """op setData: the reply is the Stat. A null path is a bad path here, like an empty one."""
-    path, data, version, _ = path_data_and_int(record, 0)
-    return set_node(tree, identities, path or b"", data, version)
-
-
-def set_node(tree: Tree, identities: bytes, path: bytes, data: bytes, wanted_version: int) -> bytes:
-    """Give a znode `data`, an encoded buffer: its new Stat. Raises Refused, in the order of protocol facts 3."""
+def set_data(tree: Tree, session: Session, identities: bytes, fields: SetFields) -> bytes:
+    """op setData: the reply is the Stat. Raises Refused, in the order of protocol facts 3."""
+    path, data, wanted_version, _ = fields
+    if path is None:
+        path = b""  # a bad path here, and not malformed
     is_reserved = _FIRST_RESERVED <= path < BEHIND_ROOT
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from znoded import __version__
 from znoded.feature_level import Level, UpgradeNeeded
@@ -44,7 +44,7 @@ from znoded.tree.commands import (
     TXN,
     IdentityCache,
 )
-from znoded.tree.create import create, create2, create_container, create_ttl
+from znoded.tree.create import create, create2, create_container
 from znoded.tree.delete import delete
 from znoded.tree.history.history import History
 from znoded.tree.history.log import nothing_stored
@@ -63,6 +63,7 @@ from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
 from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_roster
 from znoded.tree.refusal import Refused
+from znoded.tree.request_fields import create_fields, create_ttl_fields, multi_ops, path_and_version, path_data_and_int
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
@@ -83,7 +84,6 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
 # Looked up once: every command comes by.
-_UNIMPLEMENTED = int(ErrorCode.UNIMPLEMENTED)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
@@ -198,34 +198,7 @@ class Tree:
 
     def apply(self, index: int, command: bytes) -> Applied:
         """Carry out the command at a log index. Its events are appended to `events`, and its changes to `history`."""
-        self.zxid = self.base + index
-        command_bytes = len(command)
-        self.dirty_bytes += command_bytes
-        if command_bytes < HEAD_BYTES:
-            return 0, 0, 0, ErrorCode.MARSHALLING_ERROR, b""
-        time_ms, session_id, attach, sequence, op, identities_bytes = unpack_head(command)
-        self.time_ms = time_ms
-        record_at = HEAD_BYTES + identities_bytes
-        if identities_bytes < 0 or record_at > command_bytes:
-            return session_id, attach, sequence, ErrorCode.MARSHALLING_ERROR, b""
-        try:
-            act = client_op(op)
-            if act is None or sequence == EXPIRY_SEQUENCE:
-                INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
-                return session_id, attach, sequence, 0, b""
-            session = self.sessions.get(session_id)
-            if session is None:
-                raise Refused(ErrorCode.SESSION_EXPIRED)
-            if attach != session.attach or sequence != session.sequence + 1:
-                raise Refused(ErrorCode.SESSION_MOVED)
-            session.sequence = sequence
-            self.dirty.sessions.add(session_id)
-            body = act(self, time_ms, session, command[HEAD_BYTES:record_at], command[record_at:])
-        except Refused as refused:
-            return session_id, attach, sequence, refused.err, b""
-        except JuteError:
-            return session_id, attach, sequence, ErrorCode.MARSHALLING_ERROR, b""
-        return session_id, attach, sequence, 0, body
+        return next(self._apply_each(index, (command,), stops_at_unknown=False))
 
     def apply_batch(self, first_index: int, commands: Iterable[bytes]) -> Iterator[Applied]:
         """What `apply` makes of each command. One is carried out when its result is asked for, not before.
@@ -233,11 +206,43 @@ class Tree:
         In between, the tree may be read and its events cleared; it must not be changed, nor its changes taken.
         Raises UpgradeNeeded at a command of a later version: the state must not be served or stored after that.
         """
-        for index, command in enumerate(commands, first_index):
-            applied = self.apply(index, command)
-            if applied[3] == _UNIMPLEMENTED:
-                self.require_known(command)
-            yield applied
+        return self._apply_each(first_index, commands, stops_at_unknown=True)
+
+    def _apply_each(self, index: int, commands: Iterable[bytes], stops_at_unknown: bool) -> Iterator[Applied]:
+        for command in commands:
+            self.zxid = self.base + index
+            index += 1
+            command_bytes = len(command)
+            self.dirty_bytes += command_bytes
+            if command_bytes < HEAD_BYTES:
+                yield 0, 0, 0, ErrorCode.MARSHALLING_ERROR, b""
+                continue
+            self.time_ms, session_id, attach, sequence, op, identities_bytes = unpack_head(command)
+            record_at = HEAD_BYTES + identities_bytes
+            try:
+                if identities_bytes < 0 or record_at > command_bytes:
+                    raise Refused(ErrorCode.MARSHALLING_ERROR)
+                if op not in CLIENT_OPS or sequence == EXPIRY_SEQUENCE:
+                    INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
+                    body = b""
+                else:
+                    session = self.sessions.get(session_id)
+                    if session is None:
+                        raise Refused(ErrorCode.SESSION_EXPIRED)
+                    if attach != session.attach or sequence != session.sequence + 1:
+                        raise Refused(ErrorCode.SESSION_MOVED)
+                    session.sequence = sequence
+                    self.dirty.sessions.add(session_id)
+                    decode, act = CLIENT_OPS[op]
+                    body = act(self, session, command[HEAD_BYTES:record_at], decode(command, record_at))
+                err = 0
+            except Refused as refused:
+                err, body = refused.err, b""
+                if stops_at_unknown and err == ErrorCode.UNIMPLEMENTED:
+                    self.require_known(command)
+            except JuteError:
+                err, body = ErrorCode.MARSHALLING_ERROR, b""
+            yield session_id, attach, sequence, err, body
 
     def require_known(self, command: bytes) -> None:
         """Raise UpgradeNeeded if `apply` answered Unimplemented because the command is of a later version.
@@ -437,27 +442,31 @@ def _unknown(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
-#: Takes the tree, the time in ms, the session, the identities and the record, both encoded; gives the reply record.
-ClientOp: TypeAlias = Callable[[Tree, int, Session, bytes, bytes], bytes]
-CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
-    int(op): act
-    for op, act in {
-        Op.CREATE: create,
-        Op.DELETE: delete,
-        Op.SET_DATA: set_data,
-        Op.SET_ACL: set_acl,
-        Op.MULTI: multi,
-        Op.CREATE2: create2,
-        Op.RECONFIG: reconfig,
-        Op.CREATE_CONTAINER: create_container,
-        Op.CREATE_TTL: create_ttl,
-        Op.CLOSE_SESSION: close_session,
-        DECIDED_RECONFIG: decided_reconfig,
-        TXN: txn,
-        Op.SYNC: begin.sync,
-    }.items()
+def _record(command: bytes, at: int) -> bytes:
+    return command[at:]
+
+
+#: Takes the tree, the session, the encoded identities and the decoded request; gives the reply record.
+Act: TypeAlias = Callable[[Tree, Session, bytes, Any], bytes]
+#: What decodes the request at a place in a command, and what carries it out.
+CLIENT_OPS: Final[Mapping[int, tuple[Callable[[bytes, int], Any], Act]]] = {
+    int(op): (decode, act)
+    for op, decode, act in (
+        (Op.CREATE, create_fields, create),
+        (Op.CREATE2, create_fields, create2),
+        (Op.CREATE_CONTAINER, create_fields, create_container),
+        (Op.CREATE_TTL, create_ttl_fields, create2),
+        (Op.DELETE, path_and_version, delete),
+        (Op.SET_DATA, path_data_and_int, set_data),
+        (Op.MULTI, multi_ops, multi),
+        (Op.SET_ACL, _record, set_acl),
+        (Op.RECONFIG, _record, reconfig),
+        (Op.CLOSE_SESSION, _record, close_session),
+        (DECIDED_RECONFIG, _record, decided_reconfig),
+        (TXN, _record, txn),
+        (Op.SYNC, _record, begin.sync),
+    )
 }
-client_op = CLIENT_OPS.get
 
 #: Takes the tree, the session id, the attach and the record.
 InternalOp: TypeAlias = Callable[[Tree, int, int, bytes], None]

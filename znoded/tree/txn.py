@@ -14,11 +14,11 @@ from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.tree.acl import READ, Acls
 from znoded.tree.create import create_node
-from znoded.tree.delete import delete_node
+from znoded.tree.delete import delete
 from znoded.tree.paths import nearest, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
-from znoded.tree.set_data import set_node
+from znoded.tree.set_data import set_data
 from znoded.tree.txn_records import (
     NO_REVISION,
     NO_VERSION,
@@ -55,7 +55,7 @@ _EPHEMERAL = frozenset((CreateFlags.EPHEMERAL, CreateFlags.EPHEMERAL_SEQUENTIAL)
 _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL))
 
 
-def txn(tree: Tree, time_ms: int, session: Session, identities: bytes, record: bytes) -> bytes:
+def txn(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
     """The reply is a TxnReply. An op that is refused undoes the others, and is a success of the command itself.
 
     A compare or a get needs READ. Raises Refused (SESSION_EXPIRED without the owner, NO_AUTH for a compare), JuteError.
@@ -122,10 +122,10 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, identities: 
             tree.require(READ, path, identities)
         return OpResult(path, tree.nodes.get(path))
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
-        set_node(tree, identities, path, encode_buffer(op.data), op.version)
+        set_data(tree, session, identities, (path, encode_buffer(op.data), op.version, 0))
         return OpResult(path, tree.nodes[path])
     if op.kind == Kind.DELETE:
-        delete_node(tree, identities, path, op.version)
+        delete(tree, session, identities, (path, op.version, 0))
         return OpResult(path, None)
     if op.kind not in (Kind.CREATE, Kind.PUT):
         raise JuteError(f"an op of kind {op.kind}")

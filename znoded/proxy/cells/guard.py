@@ -6,13 +6,11 @@ Without it a read would say that such a tenant's znodes do not exist, and a crea
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any
 
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MultiReadRequest, MultiRequest
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
-from znoded.jute.primitives import INT, JuteError, Reader
+from znoded.jute.primitives import INT, JuteError
 from znoded.net.reactor_types import Reactor
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Placements, Unplaced, maybe_in
@@ -20,11 +18,12 @@ from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
 from znoded.server.request_rules import GRANTED_ONCE, HELD, REFUSED, UNCHECKED, Admit, Verdict
 from znoded.server.state import ServerState
 from znoded.tree.moves.state import roots_of, tenant_of
+from znoded.tree.reads import reads_in
+from znoded.tree.request_fields import multi_ops
 from znoded.tree.tenants.state import Tenants
 
 PATH_OPS = ops_with(Trait.TENANT_PATH)
 _CREATES = ops_with(Trait.CREATE)
-_MULTIS = {int(Op.MULTI): MultiRequest, int(Op.MULTI_READ): MultiReadRequest}
 _UNCHECKED: Verdict = (UNCHECKED, *GRANTED_ONCE[1:])
 _HELD: Verdict = (HELD, *GRANTED_ONCE[1:])
 _REFUSED: Verdict = (REFUSED, *GRANTED_ONCE[1:])
@@ -110,10 +109,11 @@ def _paths(op: int, data: bytes, start: int, end: int) -> list[tuple[int, bytes]
     """Each operation in a request with its path. A request that cannot be decoded has none: the tree refuses it."""
     if op in PATH_OPS and end >= start + 16:
         return [(op, data[start + 16 : min(start + 16 + INT.unpack_from(data, start + 12)[0], end)])]
-    if op not in _MULTIS:
-        return []
     try:
-        operations: Any = _MULTIS[op].decode(Reader(data[start + 12 : end])).ops  # type: ignore[attr-defined]
+        if op == Op.MULTI:
+            return [(kind, fields[0]) for kind, fields in multi_ops(data[start + 12 : end], 0)]
+        if op == Op.MULTI_READ:
+            return [(kind, path or b"") for kind, path in reads_in(data[start + 12 : end])]
     except JuteError:
-        return []
-    return [(kind, getattr(request, "path", None) or b"") for kind, request in operations]
+        pass
+    return []
