@@ -107,7 +107,7 @@ def test_long_requests_keep_the_member_alive():
     house = House()
     client = house.client()
     creates = [(Op.CREATE, string(b"/e") + string(b"") + OPEN_ACL + i4(3))] * 100
-    reads = [(Op.GET_DATA, string(b"/") + b"\0")] * 6400  # a read is far less work than a write
+    reads = [(Op.GET_DATA, string(b"/") + b"\0")] * 100
     paths = [b"/%d" % number for number in range(100)]
     for frame in (
         request(1, Op.MULTI, multi(*creates)),

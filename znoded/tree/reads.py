@@ -39,8 +39,6 @@ _SUCCESS_HEADER = {op: MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (GET
 _ERROR_HEADER = {err: MULTI_HEADER.pack(Op.ERROR, False, err) for err, _, _ in (_NO_AUTH, _NO_NODE)}
 #: The op and the end mark of a `MULTI_HEADER`, and the length of the path behind it.
 _MULTI_READ_HEAD = struct.Struct(">i?4xi")
-#: A multiRead calls the pulse after so many parts of its reply, two for each read.
-_PARTS_PER_PULSE = 128
 
 
 def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int = False) -> SplitReply:
@@ -146,13 +144,12 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
         operations = reads_in(record)
     except JuteError:
         return ErrorCode.MARSHALLING_ERROR, b""
-    has_role = tree.tenants is None
+    has_role, pulse = tree.tenants is None, tree.pulse
     parts: list[bytes] = []
     for op, path in operations:
         if path is None:
             return ErrorCode.MARSHALLING_ERROR, b""
-        if not len(parts) % _PARTS_PER_PULSE:
-            tree.pulse()
+        pulse()
         err, body, _ = read(tree, op, path, identities, has_role)
         if err:
             parts += _ERROR_HEADER[err], encode_int(err)
