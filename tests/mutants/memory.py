@@ -10,7 +10,7 @@ REPORTS = "member/voter_memory.py"
 
 MUTANTS = [
     Mutant("memory-limit-refuses-nothing", KEYSPACE, "total_bytes > tree.memory_limit_bytes", "False"),
-    Mutant("plain-create-ignores-memory", "tree/create.py", "> tree.memory_limit_bytes", "> memory.NO_LIMIT"),
+    Mutant("create-ignores-memory", "tree/create.py", "> tree.memory_limit_bytes", "> memory.NO_LIMIT"),
     Mutant("multi-cannot-use-freed-memory", KEYSPACE, "memory_limit_bytes and not is_freed", "memory_limit_bytes"),
     Mutant("largest-voter-sets-the-memory-limit", MEMORY, "min(tree.voter_memory", "max(tree.voter_memory"),
     Mutant("old-leader-sets-the-memory-limit", MEMORY, "LONG.unpack_from(record)[0] == tree.term", "True"),

@@ -13,7 +13,7 @@ from znoded.tree.request_fields import create_fields, multi_ops, path_and_versio
 paths = st.sampled_from((b"/a", b"/a", b"/a/b", b"/a/b", b"", None))
 values = st.sampled_from((b"value", b"", None))
 numbers = st.integers(-1, 7)
-entries = st.builds(Acl, st.integers(0, 31), paths, st.sampled_from((b"id", b"", None, bytes(600))))
+entries = st.builds(Acl, st.integers(0, 31), paths, st.sampled_from((b"id", b"", None, bytes(5000))))
 acls = st.sampled_from((OPEN_ACL, OPEN_ACL, None)) | st.lists(entries, max_size=3).map(tuple)
 creates = st.builds(CreateRequest, paths, values, acls, numbers)
 sets = st.builds(SetDataRequest, paths, values, numbers)
@@ -82,3 +82,14 @@ def test_a_multi_has_the_operations_of_its_record(ops):
 
     for record in variants(MultiRequest(tuple(ops)).encode()):
         assert outcome(without_ends, record) == outcome(by_multi_record, record)
+
+
+def test_an_acl_of_dozens_of_entries_is_decoded_once_and_a_huge_one_is_not_kept():
+    def is_kept(count):
+        acl = tuple(Acl(31, b"x509", b"CN=service-%d,OU=platform,O=example" % number) for number in range(count))
+        first, second = (create_fields(CreateRequest(path, b"", acl, 0).encode(), 0)[2] for path in (b"/a", b"/b"))
+        assert first == second == acl
+        return first is second
+
+    assert is_kept(50)
+    assert not is_kept(500)

@@ -248,6 +248,7 @@ _known_address = lru_cache(4096)(_address)
 _known_address_range = lru_cache(4096)(_address_range)
 
 
+@lru_cache(4096)
 def _address_matches(address_text: bytes, acl_id: bytes) -> bool:
     address, wanted = _known_address(address_text), _known_address_range(acl_id)
     if address is None or wanted is None or address[1] != wanted[1]:

@@ -30,7 +30,7 @@ _CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONT
 _CONTAINER_FLAGS = int(CreateFlags.CONTAINER)
 _OPEN_ACL_BYTES = len(OPEN_ACL_RECORD)
 #: An application sends the same few ACLs with every create. Those up to this size are decoded once.
-_CACHED_ACL_BYTES = 512
+_CACHED_ACL_BYTES = 4096
 _unpack_int, _unpack_header = INT.unpack_from, MULTI_HEADER.unpack_from
 _unpack_two_ints = struct.Struct(">ii").unpack_from
 _HEADER_BYTES = MULTI_HEADER.size
@@ -79,8 +79,10 @@ def create_fields(record: bytes, at: int) -> CreateFields:
             end = acl_at + _OPEN_ACL_BYTES
         else:
             for _ in range(entries):  # each has its rights, a scheme and an id
-                end += 8 + max(0, _unpack_two_ints(record, end)[1])
-                end += 4 + max(0, _unpack_int(record, end)[0])
+                _, size = _unpack_two_ints(record, end)
+                end += 8 + size if size > 0 else 8
+                (size,) = _unpack_int(record, end)
+                end += 4 + size if size > 0 else 4
             acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
         return path, data, acl, _unpack_int(record, end)[0], None, end + 4
     except struct.error:
@@ -129,7 +131,7 @@ def _acl(encoded: bytes) -> Acls | None:
     return ACL_VECTOR.read(Reader(encoded))
 
 
-_cached_acl = lru_cache(256)(_acl)
+_cached_acl = lru_cache(128)(_acl)
 
 
 def _null(size: int) -> bytes | None:
