@@ -13,7 +13,7 @@ from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, check_name, is_plain_name
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import CreateFields
+from znoded.tree.request_fields import CreateFields, create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
@@ -21,7 +21,7 @@ from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, INT32_MAX, NO_O
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
-    from znoded.tree.tree import Act, Tree
+    from znoded.tree.tree import ClientOp, Tree
 
 #: The longest life of a TTL node, in ms: 40 bits, about 34.8 years.
 MAX_TTL_MS = (1 << 40) - 1
@@ -43,7 +43,7 @@ _pack_int, _pack_stat = INT.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
-def _create_op(*, with_stat: bool, is_container: bool = False) -> Act:
+def _create_op(*, with_stat: bool, with_ttl: bool = False, is_container: bool = False) -> ClientOp:
     """The reply is the path, and perhaps the Stat."""
 
     def create(tree: Tree, session: Session, identities: bytes, fields: CreateFields) -> bytes:
@@ -52,12 +52,12 @@ def _create_op(*, with_stat: bool, is_container: bool = False) -> Act:
         path, stat = create_node(tree, session, identities, path, data, acl, flags, is_container, ttl_ms)
         return _pack_int(len(path)) + path + stat if with_stat else _pack_int(len(path)) + path
 
-    return create
+    return create_ttl_fields if with_ttl else create_fields, create
 
 
 create = _create_op(with_stat=False)
-#: And createTTL.
 create2 = _create_op(with_stat=True)
+create_ttl = _create_op(with_stat=True, with_ttl=True)
 #: The op makes the container, and the flags are only looked at for a sequence number.
 create_container = _create_op(with_stat=True, is_container=True)
 

@@ -44,7 +44,7 @@ from znoded.tree.commands import (
     TXN,
     IdentityCache,
 )
-from znoded.tree.create import create, create2, create_container
+from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
 from znoded.tree.history.history import History
 from znoded.tree.history.log import nothing_stored
@@ -63,7 +63,7 @@ from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
 from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_roster
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import create_fields, create_ttl_fields, multi_ops, path_and_version, path_data_and_int
+from znoded.tree.request_fields import multi_ops, path_and_version, path_data_and_int
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
@@ -446,26 +446,23 @@ def _record(command: bytes, at: int) -> bytes:
     return command[at:]
 
 
-#: Takes the tree, the session, the encoded identities and the decoded request; gives the reply record.
-Act: TypeAlias = Callable[[Tree, Session, bytes, Any], bytes]
-#: What decodes the request at a place in a command, and what carries it out.
-CLIENT_OPS: Final[Mapping[int, tuple[Callable[[bytes, int], Any], Act]]] = {
-    int(op): (decode, act)
-    for op, decode, act in (
-        (Op.CREATE, create_fields, create),
-        (Op.CREATE2, create_fields, create2),
-        (Op.CREATE_CONTAINER, create_fields, create_container),
-        (Op.CREATE_TTL, create_ttl_fields, create2),
-        (Op.DELETE, path_and_version, delete),
-        (Op.SET_DATA, path_data_and_int, set_data),
-        (Op.MULTI, multi_ops, multi),
-        (Op.SET_ACL, _record, set_acl),
-        (Op.RECONFIG, _record, reconfig),
-        (Op.CLOSE_SESSION, _record, close_session),
-        (DECIDED_RECONFIG, _record, decided_reconfig),
-        (TXN, _record, txn),
-        (Op.SYNC, _record, begin.sync),
-    )
+#: What decodes the request at a place in a command, and what carries it out. That takes the tree, the session, the
+#: encoded identities and the decoded request, and gives the reply record.
+ClientOp: TypeAlias = tuple[Callable[[bytes, int], Any], Callable[[Tree, Session, bytes, Any], bytes]]
+CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
+    int(Op.CREATE): create,
+    int(Op.CREATE2): create2,
+    int(Op.CREATE_CONTAINER): create_container,
+    int(Op.CREATE_TTL): create_ttl,
+    int(Op.DELETE): (path_and_version, delete),
+    int(Op.SET_DATA): (path_data_and_int, set_data),
+    int(Op.MULTI): (multi_ops, multi),
+    int(Op.SET_ACL): (_record, set_acl),
+    int(Op.RECONFIG): (_record, reconfig),
+    int(Op.CLOSE_SESSION): (_record, close_session),
+    DECIDED_RECONFIG: (_record, decided_reconfig),
+    TXN: (_record, txn),
+    int(Op.SYNC): (_record, begin.sync),
 }
 
 #: Takes the tree, the session id, the attach and the record.
