@@ -155,6 +155,22 @@ def test_a_cached_list_does_not_wait_behind_those_that_have_to_be_encoded() -> N
     assert bystander.connection.is_queued
 
 
+def test_a_small_request_overtakes_cached_lists_when_the_budget_is_spent() -> None:
+    house = with_slow_reads(House(**KEYS), cache_bytes=100_000)
+    bystander, listers = house.client(), [house.client() for _ in range(50)]
+    fill(house, bystander, 60)
+    bystander.send(get_children(1, b"/wide"))
+    bystander.replies()
+    next_round(house)
+    for each in listers:
+        each.transport.write = slowed(house, each.transport.write)
+        receive(each, get_children(7, b"/wide") * 20)
+    receive(bystander, get_data(1, b"/"))
+    for _ in range(3):
+        next_round(house)
+    assert xids(bystander) == [1]
+
+
 def test_reads_that_are_slow_and_have_small_replies_cannot_hold_the_turn(house: House, monkeypatch) -> None:
     def slow_read(*arguments):
         house.clock.rightNow += 0.0001  # as with a long ACL and many identities

@@ -372,10 +372,7 @@ class Pipeline:
             return True
         if op not in GATED or op in connection.writes:
             return False
-        cost = 1
-        if op in LARGE_READS:
-            answer_bytes = self._answer_bytes(connection, op, data[start + 12 : end])
-            cost += answer_bytes // (LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ)
+        cost = self._cost_of(connection, op, data[start + 12 : end]) if op in LARGE_READS else 1
         own_writes = connection.sequence - connection.answered_sequence or 1
         reads = len(connection.pending or ()) - own_writes + 1
         return reads * cost * (self._backend.outstanding + unproposed) > READS_BEHIND_WRITES * own_writes
@@ -388,18 +385,23 @@ class Pipeline:
         if connection.is_own or not (is_short_of_room or self._scheduler.is_waiting(op)):
             return None  # an own one is part of an HTTP request, which has had its turn
         has_turn = turn is not None and not start
-        cost = 1  # in small reads
+        cost: float = 1
         if op in LARGE_READS:
             record = data[start + 12 : end]
-            answer_bytes = self._answer_bytes(connection, op, record)
-            cost += int(answer_bytes * self._share_to_encode(op, record)) // LIST_BYTES_PER_READ
-            if is_short_of_room:
-                cost += answer_bytes // DATA_BYTES_PER_READ
+            cost = self._cost_of(connection, op, record)
+            # A cached list passes the queue while there is time. Else it must not fill the lane of small requests.
+            if not is_short_of_room:
+                cost *= self._share_to_encode(op, record)
         if cost > LONG_COST or op in WAITS_ALONE:
             return None if has_turn and turn == op else op
         if has_turn or not is_late:
             return None
         return "bulk" if len(data) - start > BULK_BYTES else "small"
+
+    def _cost_of(self, connection: ClientConnection, op: int, record: bytes) -> int:
+        """About how many small reads take as long as one of `LARGE_READS`, if nothing of its answer is cached."""
+        bytes_per_read = LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ
+        return 1 + self._answer_bytes(connection, op, record) // bytes_per_read
 
     def _share_to_encode(self, op: int, record: bytes) -> float:
         """How much of the answer to one of `LARGE_READS` is made entry by entry, as things are."""
