@@ -6,6 +6,7 @@ line too. A lookup counts more for a long key, which has to be copied and hashed
 
 from __future__ import annotations
 
+import gc
 import sys
 
 KEY_BYTES_PER_STEP = 128
@@ -66,9 +67,13 @@ def work_of(act):
         return trace
 
     _Counted.steps, before = 0, sys.gettrace()
+    was_collecting = gc.isenabled()
+    gc.disable()  # a collection runs callbacks and finalizers, whose lines would count
     sys.settrace(trace)
     try:
         act()
     finally:
         sys.settrace(before)
+        if was_collecting:
+            gc.enable()
     return lines + _Counted.steps
