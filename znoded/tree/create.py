@@ -38,6 +38,7 @@ _SEQUENTIAL = frozenset(
 )
 _WITH_TTL = frozenset((int(CreateFlags.PERSISTENT_WITH_TTL), _TTL_SEQUENTIAL))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
+_EMPTY_NODE_BYTES = INT.size + STAT_BYTES
 _MOST_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
 _pack_int, _pack_stat = INT.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
@@ -115,7 +116,7 @@ def create_node(
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
-    added_bytes = path_bytes + data_bytes + 4 + STAT_BYTES
+    added_bytes = path_bytes + data_bytes + _EMPTY_NODE_BYTES
     total_bytes = tree.keyspace_bytes + added_bytes
     if (
         acl is not None
@@ -130,10 +131,11 @@ def create_node(
             tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes, overhead_bytes)
             tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
 
-    zxid, time_ms, dirty, undo = tree.zxid, tree.time_ms, tree.dirty, tree.undo
-    if undo is not None:
+    zxid, time_ms, dirty = tree.zxid, tree.time_ms, tree.dirty
+    if undo := tree.undo:
         undo.nodes.setdefault(path, None)
         undo.nodes.setdefault(parent, parent_node)
+        undo.created.setdefault(parent, tree.created.get(parent))
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
     stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
     nodes[path] = dirty.nodes[path] = node = data + stat
@@ -141,7 +143,8 @@ def create_node(
     new_end = _pack_child_fields(cversion, aversion, NO_OWNER, parent_bytes, siblings + 1, zxid)
     nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
     tree.keyspace_bytes = total_bytes
-    tree.replace_created(parent, created + 1 if created != INT32_MAX else next_count(created))
+    tree.created[parent] = created = created + 1 if created != INT32_MAX else next_count(created)
+    dirty.created[parent] = _pack_int(created)
     tree.link(path, parent, owner)
     if tree.indexes.credit:
         tree.indexes.changed(path, 1, data_bytes)
@@ -150,7 +153,8 @@ def create_node(
     if is_container or ttl_ms is not None:
         tree.replace_kind(path, CONTAINER if ttl_ms is None else ttl_ms)
     tree.history.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end))
-    tree.events += (_NODE_CREATED, path, acl), (_CHILDREN_CHANGED, parent, parent_acl)
+    tree.events.append((_NODE_CREATED, path, acl))
+    tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
     if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:

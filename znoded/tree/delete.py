@@ -67,9 +67,9 @@ def delete(tree: Tree, session: Session, identities: bytes, fields: VersionField
 def remove_node(tree: Tree, path: bytes) -> None:
     """Take a childless znode out of the tree, whoever asks for it: a client, the end of its session, a sweep."""
     parent = parent_of(path)
-    zxid, nodes, dirty, undo = tree.zxid, tree.nodes, tree.dirty, tree.undo
+    zxid, nodes, dirty = tree.zxid, tree.nodes, tree.dirty
     node, parent_node, acl = nodes.pop(path), nodes[parent], tree.acls.get(path)
-    if undo is not None:
+    if undo := tree.undo:
         undo.nodes.setdefault(path, node)
         undo.nodes.setdefault(parent, parent_node)
     tree.keyspace_bytes -= len(path) + len(node)
@@ -89,7 +89,8 @@ def remove_node(tree: Tree, path: bytes) -> None:
     if path in tree.kinds:
         tree.replace_kind(path, None)
     tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end))
-    tree.events += (_NODE_DELETED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent))
+    tree.events.append((_NODE_DELETED, path, acl))
+    tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
         quota.limits_changed(tree, path)
     if tree.quotas:

@@ -28,7 +28,9 @@ MultiOps: TypeAlias = list[tuple[int, Any]]
 DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
 _CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER)))
 _CONTAINER_FLAGS = int(CreateFlags.CONTAINER)
-_OPEN_ACL_BYTES = len(OPEN_ACL_RECORD)
+#: The flags of a create by the bytes of an open ACL and these flags.
+_OPEN_ACL_FLAGS = {OPEN_ACL_RECORD + INT.pack(flags): int(flags) for flags in CreateFlags}
+_OPEN_ACL_AND_FLAGS_BYTES = len(OPEN_ACL_RECORD) + INT.size
 #: An application sends the same few ACLs with every create. Those up to this size are decoded once.
 _CACHED_ACL_BYTES = 4096
 _unpack_int, _unpack_header = INT.unpack_from, MULTI_HEADER.unpack_from
@@ -70,20 +72,20 @@ def path_data_and_int(record: bytes, at: int) -> SetFields:
 
 
 def create_fields(record: bytes, at: int) -> CreateFields:
-    """A create without a time to live. An open ACL is the object `OPEN_ACL`."""
+    """A create without a time to live. With valid flags, an open ACL is the object `OPEN_ACL`."""
     path, data, entries, end = path_data_and_int(record, at)
     acl_at = end - 4
-    acl: Acls | None = OPEN_ACL
+    open_end = acl_at + _OPEN_ACL_AND_FLAGS_BYTES
+    flags = _OPEN_ACL_FLAGS.get(record[acl_at:open_end])
+    if flags is not None:
+        return path, data, OPEN_ACL, flags, None, open_end
     try:
-        if record[acl_at : acl_at + _OPEN_ACL_BYTES] == OPEN_ACL_RECORD:
-            end = acl_at + _OPEN_ACL_BYTES
-        else:
-            for _ in range(entries):  # each has its rights, a scheme and an id
-                _, size = _unpack_two_ints(record, end)
-                end += 8 + size if size > 0 else 8
-                (size,) = _unpack_int(record, end)
-                end += 4 + size if size > 0 else 4
-            acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
+        for _ in range(entries):  # each has its rights, a scheme and an id
+            _, size = _unpack_two_ints(record, end)
+            end += 8 + size if size > 0 else 8
+            (size,) = _unpack_int(record, end)
+            end += 4 + size if size > 0 else 4
+        acl = (_cached_acl if end - acl_at <= _CACHED_ACL_BYTES else _acl)(record[acl_at:end])
         return path, data, acl, _unpack_int(record, end)[0], None, end + 4
     except struct.error:
         raise _truncated(record) from None
