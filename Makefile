@@ -41,7 +41,7 @@ QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/s
 	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
 AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/server/test_tls_sockets.py \
-	tests/migrate/test_data_dir.py
+	tests/migrate/test_data_dir.py tests/net/test_tls_transport.py tests/access/test_tls_tables.py
 # The libraries and the client commands.
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,migrate_%.py recover.py restore.py),$(wildcard znoded/cli/*.py))
