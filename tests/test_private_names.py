@@ -8,6 +8,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from OpenSSL import SSL, _util
 from zope.interface.interface import InterfaceClass
 
 PACKAGE = Path(__file__).parent.parent / "znoded"
@@ -36,7 +37,7 @@ PRIVATE_NAMES = {
     },
     "kazoo.protocol.paths": {"_prefix_root"},
     "OpenSSL": {"_util"},
-    "OpenSSL.SSL": {"_from_ssl", "_into_ssl", "_raise_ssl_error"},  # and `_ssl`, which is also a name of ours
+    "OpenSSL.SSL": {"_from_ssl", "_into_ssl", "_raise_ssl_error"},  # and `_ssl`: see the last test
     "twisted.internet.abstract": {"_tempDataBuffer"},
     "twisted.internet.epollreactor": {"_poller", "_selectables"},
     "twisted.internet.posixbase": {"_doReadOrWrite"},
@@ -126,3 +127,14 @@ def test_the_list_is_complete_and_each_library_is_known_to_one_package():
 @pytest.mark.parametrize("module", PRIVATE_NAMES)
 def test_the_installed_release_has_them(module):
     assert PRIVATE_NAMES[module] <= names_defined_in(module)
+
+
+def test_pyopenssl_has_the_handles_and_the_functions_of_openssl_that_are_called():
+    """Most of the functions are looked up only when a connection fails or closes."""
+    source = "".join(path.read_text() for path in (PACKAGE / "net").glob("*.py"))
+    called = set(re.findall(r"\blib\.(\w+)", source))
+    assert {"SSL_read", "SSL_shutdown"} <= called <= set(dir(_util.lib))
+    connection = SSL.Connection(SSL.Context(SSL.TLS_METHOD), None)
+    handles = [connection._ssl, connection._into_ssl, connection._from_ssl]
+    assert [_util.ffi.typeof(each).cname for each in handles] == ["SSL *", "BIO *", "BIO *"]
+    assert list(inspect.signature(connection._raise_ssl_error).parameters) == ["ssl", "result"]
