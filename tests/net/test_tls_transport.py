@@ -8,17 +8,20 @@ from pathlib import Path
 
 import pytest
 from OpenSSL import SSL
+from OpenSSL._util import ffi, lib
 from twisted.internet.address import IPv4Address
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.logger import capturedLogs, formatEvent
 
+from tests.pki import Pki
 from tests.server.test_tls import Authority, Files, client_context
+from tests.server.test_tls_sockets import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUESTED, expand, sealed
 from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
-from znoded.net.tls import ReloadingContext
-from znoded.net.tls_transport import HANDSHAKE_RECORD, TlsFactory
+from znoded.net.tls import ReloadingContext, TlsSettings
+from znoded.net.tls_transport import CLOSE_WAIT_S, HANDSHAKE_RECORD, TlsFactory
 
 RECORD_BYTES = 1 << 14
 
@@ -31,6 +34,13 @@ class Socket(StringTransport):
         super().write(data)
 
 
+class Receiver(Protocol):
+    data = b""
+
+    def dataReceived(self, data: bytes) -> None:
+        self.data += data
+
+
 class Connection:
     """A client in memory, and the server's transport."""
 
@@ -38,15 +48,19 @@ class Connection:
         self.socket = Socket(peerAddress=IPv4Address("TCP", "127.0.0.6", 4711))
         self.server = factory.buildProtocol(None)
         self.server.makeConnection(self.socket)
-        self.client = SSL.Connection(client_context(), None)
+        self.use_client(client_context())
+
+    def use_client(self, context: SSL.Context) -> None:
+        self.client = SSL.Connection(context, None)
         self.client.set_connect_state()
 
-    def shake_hands(self) -> None:
+    def shake_hands(self, piece_bytes: int = 1 << 16) -> None:
         for _ in range(3):
             with suppress(SSL.Error):
                 self.client.do_handshake()
             with suppress(SSL.WantReadError):
-                self.server.dataReceived(self.client.bio_read(1 << 16))
+                while True:
+                    self.server.dataReceived(self.client.bio_read(piece_bytes))
             self._deliver()
 
     def records(self) -> list[bytes]:
@@ -69,7 +83,7 @@ def factory_in(folder: Path, *, client_ca: bool = False) -> TlsFactory:
     files.write_server(Authority("server"))
     files.write(files.client_ca, Authority("ca").certificate_pem())
     context = ReloadingContext(files.config(client_ca=client_ca))
-    return TlsFactory(context, Factory.forProtocol(Protocol), Clock(), framed=True)
+    return TlsFactory(context, Factory.forProtocol(Receiver), Clock(), framed=True)
 
 
 @pytest.mark.parametrize("sizes", [[16] * 5, [0, 1], [RECORD_BYTES - 4, 1], [3, 200_000, 3], [100] * 2_000])
@@ -182,8 +196,8 @@ def test_a_client_that_asks_to_renegotiate_is_closed(tmp_path: Path, renegotiate
     """OpenSSL answers each attempt with an alert and reads on, past the backpressure of the protocol above it."""
     connection, context = Connection(factory_in(tmp_path)), client_context()
     context.set_max_proto_version(SSL.TLS1_2_VERSION)
-    connection.client = client = SSL.Connection(context, None)
-    client.set_connect_state()
+    connection.use_client(context)
+    client = connection.client
     connection.shake_hands()
     client.send(b"ping")
     if renegotiates:
@@ -194,3 +208,90 @@ def test_a_client_that_asks_to_renegotiate_is_closed(tmp_path: Path, renegotiate
         connection.server.dataReceived(client.bio_read(1 << 16))
     assert connection.socket.disconnected == renegotiates
     assert ["renegotiate" in formatEvent(event) for event in events] == [True] * renegotiates
+
+
+@pytest.mark.parametrize("with_data", [False, True])
+def test_answers_to_key_updates_do_not_pile_up(tmp_path: Path, with_data: bool) -> None:
+    connection, context, secrets = Connection(factory_in(tmp_path)), client_context(), {}
+    context.set_keylog_callback(lambda _connection, line: secrets.update([line.split()[::2]]))
+    connection.use_client(context)
+    connection.shake_hands()
+    secret = bytes.fromhex(secrets[b"CLIENT_TRAFFIC_SECRET_0"].decode())
+    for number in range(2_000):
+        update = sealed(secret, int(with_data and number > 0), HANDSHAKE, KEY_UPDATE_REQUESTED)
+        secret = expand(secret, b"traffic upd", 48)
+        connection.server.dataReceived(update + (sealed(secret, 0, APPLICATION_DATA, b"x") if with_data else b""))
+        assert number > 100 or not connection.socket.disconnecting
+    connection.server.write(b"imok")
+    assert connection.socket.disconnected or len(connection.socket.value()) < RECORD_BYTES  # OpenSSL may answer once
+
+
+def paused_and_closed(folder: Path) -> tuple[Connection, Receiver]:
+    connection = Connection(factory_in(folder))
+    connection.shake_hands()
+    connection.server.pauseProducing()
+    connection.server.loseConnection()
+    connection.server.pauseProducing()
+    assert not connection.socket.disconnecting
+    return connection, connection.server.wrappedProtocol
+
+
+def test_a_closing_connection_reads_on_for_the_close_notify_and_delivers_nothing(tmp_path: Path) -> None:
+    connection, protocol = paused_and_closed(tmp_path)
+    assert connection.socket.producerState == "producing"
+    connection.client.send(b"late")
+    connection.client.shutdown()
+    connection.server.dataReceived(connection.client.bio_read(1 << 16))
+    connection.server.factory.reactor.advance(0)
+    assert connection.socket.disconnecting
+    assert not protocol.data
+    assert not connection.server.factory.reactor.getDelayedCalls()
+
+
+def test_a_close_notify_is_awaited_for_a_limited_time(tmp_path: Path) -> None:
+    connection, _ = paused_and_closed(tmp_path)
+    connection.server.factory.reactor.advance(CLOSE_WAIT_S)
+    assert connection.socket.disconnecting
+    assert not connection.socket.disconnected  # not aborted: what is queued is still sent
+
+
+def shown_certificate(folder: Path, *, trusts_both: bool) -> tuple[Connection, ReloadingContext]:
+    """A client with a certificate of the second of two CAs that have one name; and a context for the first alone."""
+    (folder / "second").mkdir()
+    first, second = Pki(folder), Pki(folder / "second")
+    own, shown, both = str(first.issue("member").pem), str(second.issue("client").pem), folder / "both.crt"
+    both.write_bytes((first.ca.read_bytes() if trusts_both else b"") + second.ca.read_bytes())
+    server = ReloadingContext(TlsSettings(own, own, ca=str(both)))
+    connection, context = Connection(TlsFactory(server, Factory.forProtocol(Protocol), Clock())), client_context()
+    context.use_certificate_file(shown)
+    context.use_privatekey_file(shown)
+    connection.use_client(context)
+    return connection, ReloadingContext(TlsSettings(own, own, ca=str(first.ca)))
+
+
+def test_a_handshake_that_needs_a_namesake_may_arrive_in_pieces(tmp_path: Path) -> None:
+    """The failed signature check leaves an error in OpenSSL's queue, which would make "no more input" look fatal."""
+    connection, _ = shown_certificate(tmp_path, trusts_both=True)
+    connection.shake_hands(piece_bytes=50)
+    connection.server.write(b"imok")
+    assert connection.records() == [b"imok"]
+
+
+def test_a_refused_certificate_leaves_no_error_for_other_connections(tmp_path: Path) -> None:
+    connection, other_port = shown_certificate(tmp_path, trusts_both=False)
+    connection.shake_hands()
+    assert not other_port.would_accept(connection.server.getHandle())
+    assert not lib.ERR_peek_error()
+
+
+def test_an_error_that_other_code_left_in_the_queue_ends_no_connection(tmp_path: Path) -> None:
+    connection = Connection(factory_in(tmp_path))
+    connection.shake_hands()
+    connection.client.send(b"one")
+    connection.client.send(b"two")
+    data = connection.client.bio_read(1 << 16)
+    assert lib.BIO_new_file(bytes(tmp_path / "missing"), b"r") == ffi.NULL
+    connection.server.dataReceived(data)
+    lib.ERR_clear_error()
+    assert connection.server.wrappedProtocol.data == b"onetwo"
+    assert not connection.socket.disconnecting

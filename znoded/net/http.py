@@ -174,8 +174,6 @@ class LimitedChannel(HTTPChannel):
         if not self._is_closing:
             self._is_closing = True
             self._abort_timer = self.callLater(REQUEST_TIMEOUT_S, self.abort)
-            transport: Any = self.transport
-            transport.resumeProducing()  # TLS closes only after it has read the client's close_notify
             super().loseConnection()  # type: ignore[no-untyped-call]
 
     def abort(self) -> None:

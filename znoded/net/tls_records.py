@@ -1,7 +1,7 @@
 """Encrypts and decrypts the records of one TLS connection, in memory.
 
 pyOpenSSL's methods allocate a buffer for each call, and raise an exception to say that nothing is left, which takes
-longer than the cipher. So this module, and no other, calls OpenSSL through pyOpenSSL's own binding.
+longer than the cipher. So this module calls OpenSSL through pyOpenSSL's own binding.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ _ssl_read, _ssl_write = lib.SSL_read, lib.SSL_write
 _bio_read, _bio_write, _bio_size = lib.BIO_read, lib.BIO_write, lib.BIO_get_mem_data
 
 
-class RenegotiationError(Exception):
-    """The other end asked to renegotiate. OpenSSL would answer each attempt, whether or not that end reads."""
+class UnwantedRequestError(Exception):
+    """The other end asked for what OpenSSL answers by itself each time, whether or not that end reads."""
 
 
 class Records:
@@ -77,8 +77,8 @@ class Records:
         ssl, incoming = self._handle, self._incoming
         _bio_write(incoming, data, len(data))
         size_bytes = _ssl_read(ssl, _BUFFER, RECORD_BYTES)
-        # OpenSSL does not read ahead: it takes one record at a time from `incoming`.
-        if size_bytes > 0 and not _bio_size(incoming, _NULL) and not self._connection.tried_renegotiation:
+        # OpenSSL does not read ahead: it takes one record at a time from `incoming`. Output is its answer to a request.
+        if size_bytes > 0 and not _bio_size(incoming, _NULL) and not _bio_size(self._outgoing, _NULL):
             plaintext: bytes = _VIEW[:size_bytes]
             return plaintext
         pieces = []
@@ -87,9 +87,11 @@ class Records:
             size_bytes = _ssl_read(ssl, _BUFFER, RECORD_BYTES)
         if self._connection.tried_renegotiation:
             lib.ERR_clear_error()
-            self._stopped(RenegotiationError("it asked to renegotiate TLS"))
-        elif lib.SSL_get_error(ssl, size_bytes) != lib.SSL_ERROR_WANT_READ:
+            self._stopped(UnwantedRequestError("it asked to renegotiate TLS"))
+        elif not lib.SSL_want_read(ssl):  # SSL_get_error would also see the errors that other code left in the queue
             self._report(size_bytes)
+        elif _bio_size(self._outgoing, _NULL) > RECORD_BYTES:  # these answers leave with the next write
+            self._stopped(UnwantedRequestError("it asked for too many TLS key updates"))
         return b"".join(pieces)
 
     def encrypt(self, data: bytes) -> bytes:

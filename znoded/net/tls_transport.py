@@ -22,7 +22,7 @@ from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor
 from znoded.net.scheduler import scheduler_of
 from znoded.net.tls import TlsConnection, explained
-from znoded.net.tls_records import Records, RenegotiationError
+from znoded.net.tls_records import Records, UnwantedRequestError
 
 #: A connection that sends more before it is answered does not wait in the handshake queue.
 HELLO_BYTES_MOST = 32 * 1024
@@ -31,11 +31,13 @@ HANDSHAKE_RECORD = 0x16
 #: On a port for both kinds: how long a connection may send nothing, and how many may do so at a time.
 SILENCE_S = 10
 SILENT_CONNECTIONS = 512
+#: How long the other end has to answer a close_notify. After that the connection is closed as a plain one is.
+CLOSE_WAIT_S = 10
 
 
 @implementer(ISSLTransport)
 class TlsTransport(ProtocolWrapper):
-    """The transport of the wrapped protocol. Pauses, producers and addresses are those of the transport under it."""
+    """The transport of the wrapped protocol. Producers and addresses are those of the transport under it."""
 
     factory: TlsFactory
     transport: Any
@@ -46,6 +48,7 @@ class TlsTransport(ProtocolWrapper):
     #: What the client sent while its handshake waits for its turn.
     _hello = b""
     _error: Exception | None = None
+    _close_timer: Any = None
 
     def __init__(self, factory: TlsFactory, protocol: Any) -> None:
         super().__init__(cast(Any, factory), protocol)
@@ -123,10 +126,15 @@ class TlsTransport(ProtocolWrapper):
         self._read_with(records.decrypt)
         self._send_any(records.open())
         if self.disconnecting:
-            self._send_any(records.close())
+            self._notify_close()
         if IHandshakeListener.providedBy(self.wrappedProtocol):
             self.wrappedProtocol.handshakeCompleted()
-        return records.decrypt(b"")
+        return self._consume(b"")
+
+    def pauseProducing(self) -> None:
+        """A connection that is being closed reads on, or it would not see the other end close."""
+        if not self.disconnecting:
+            self.transport.pauseProducing()
 
     # ---- out
 
@@ -147,14 +155,26 @@ class TlsTransport(ProtocolWrapper):
         """Send a close_notify behind what was written, and close when the other end has done the same, or has closed.
 
         An earlier close would answer its close_notify with a reset, which may destroy what it has not read yet.
+        As on a plain connection, the protocol receives nothing more.
         """
         if self.disconnecting:
             return
-        self.disconnecting = True
-        if self._has_shaken_hands:
-            self._send_any(self._records.close())
-        elif not self._records.held:
+        if not (self._has_shaken_hands or self._records.held):
             self.abortConnection()
+            return
+        self.disconnecting = True
+        self._close_timer = self.factory.reactor.callLater(CLOSE_WAIT_S, self._close)
+        self.transport.resumeProducing()
+        if self._has_shaken_hands:
+            self._notify_close()
+
+    def _notify_close(self) -> None:
+        self._read_with(self._look_for_close)
+        self._send_any(self._records.close())
+
+    def _look_for_close(self, data: bytes) -> bytes:
+        self._records.decrypt(data)
+        return b""
 
     def abortConnection(self) -> None:
         self._stop()
@@ -165,7 +185,7 @@ class TlsTransport(ProtocolWrapper):
             # The requests in front of the close_notify are served first, as those in front of a FIN are.
             self._read_with(_discard)
             self.factory.reactor.callLater(0, self._close)
-        elif isinstance(error, RenegotiationError):
+        elif isinstance(error, UnwantedRequestError):
             self._error = error
             self.factory.complain(self.transport, str(error))
             self.abortConnection()
@@ -186,6 +206,9 @@ class TlsTransport(ProtocolWrapper):
         """Nothing more is decrypted or encrypted."""
         self.disconnecting = True
         self._hello = b""
+        timer, self._close_timer = self._close_timer, None
+        if timer is not None and timer.active():
+            timer.cancel()
         self._records.let_go()
         self._read_with(_discard)
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from cryptography.x509 import Certificate
 from OpenSSL import SSL, crypto
+from OpenSSL._util import lib
 
 from znoded.net.distinguished_name import subject_of, subject_rfc2253
 from znoded.net.revocation import DistributionPoints, RevocationList, why_refused
@@ -105,6 +106,10 @@ def _verified_chain(
             return crypto.X509StoreContext(store, own, others).get_verified_chain(), 0
         except crypto.X509StoreContextError as error:
             errors.append(error.errors[0])
+        finally:
+            # A wrong signature stays in the thread's error queue. OpenSSL before 4.0 then takes the next lack of input,
+            # on any connection, for a fatal error.
+            lib.ERR_clear_error()
     return [], min(errors, key=lambda error: _meaning(error) == UNTRUSTED)
 
 

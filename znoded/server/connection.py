@@ -275,7 +275,7 @@ class ClientConnection(Protocol):
         if self.state is ENDED:
             return
         self.state = ENDED
-        self.kept = None  # with TLS more comes until the client has closed, too
+        self.kept = None
         if self.out:
             self._sender.send(b"".join(self.out))
             self.out.clear()
@@ -302,7 +302,6 @@ class ClientConnection(Protocol):
             self._receive(False)
             return
         self._is_draining = False
-        self._receive(True)  # TLS closes only after it has read the client's goodbye
         self.finish()
 
     def abort(self) -> None:
