@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -116,3 +117,16 @@ def test_no_bytes_make_apply_raise(steps: list[tuple[int, int, int, bytes, bytes
 def test_a_batch_goes_on_behind_a_command_without_a_head(house: World) -> None:
     applied = house.tree.apply_batch(9, [b"short", encode_command(5, 7, 0, 1, Op.DELETE, b"", b"")])
     assert [(error, house.tree.zxid) for *_, error, _ in applied] == [(MARSHALLING, 9), (ErrorCode.SESSION_EXPIRED, 10)]
+
+
+@pytest.mark.parametrize("is_expired", [False, True])
+def test_a_session_that_ended_within_the_batch_writes_no_more(house: World, client: Client, is_expired: bool) -> None:
+    def command(sequence, op, record):
+        return encode_command(5, client.id, client.attach, sequence, op, b"", record)
+
+    write = string(b"/") + string(b"x") + i4(-1)
+    end = command(-1 if is_expired else 2, Op.CLOSE_SESSION, i8(house.tree.term))
+    applied = house.tree.apply_batch(
+        9, [command(1, Op.SET_DATA, write), end, command(3 - is_expired, Op.SET_DATA, write)]
+    )
+    assert [error for *_, error, _ in applied] == [ErrorCode.OK, ErrorCode.OK, ErrorCode.SESSION_EXPIRED]

@@ -3,12 +3,14 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.tree.world import World
+from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError, Reader, encode_buffer, encode_int
 from znoded.jute.records import Acl, CheckRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest
 from znoded.tree.acl import OPEN_ACL
-from znoded.tree.request_fields import create_fields, multi_ops, path_and_version, path_data_and_int
+from znoded.tree.request_fields import create_fields, multi_ops, path_and_version
 
 paths = st.sampled_from((b"/a", b"/a", b"/a/b", b"/a/b", b"", None))
 values = st.sampled_from((b"value", b"", None))
@@ -47,7 +49,7 @@ def fields_of(request):
     if isinstance(request, DeleteRequest | CheckRequest):
         return request.path, request.version
     if isinstance(request, SetDataRequest):
-        return request.path, encode_buffer(request.data), request.version
+        return (request.path,)
     return request.path, encode_buffer(request.data), request.acl, request.flags, getattr(request, "ttl_ms", None)
 
 
@@ -56,15 +58,29 @@ def by_record(kind, record):
     return *fields_of(kind.decode(reader)), reader.position
 
 
-DECODERS = {CreateRequest: create_fields, SetDataRequest: path_data_and_int, DeleteRequest: path_and_version}
+DECODERS = {CreateRequest: create_fields, DeleteRequest: path_and_version}
 
 
 @settings(max_examples=90)
-@given(creates | sets | deletes)
+@given(creates | deletes)
 def test_a_write_has_the_fields_of_its_record(write):
     decode = DECODERS[type(write)]
     for record in variants(write.encode()):
         assert outcome(decode, b"abc" + record, 3) == outcome(by_record, type(write), b"abc" + record)
+
+
+@settings(max_examples=20)
+@given(sets)
+def test_a_set_data_does_what_its_record_says(write):
+    for record in variants(write.encode()):
+        house = World()
+        client = house.session()
+        client.create(b"/a", b"before")
+        err, _ = client.send(Op.SET_DATA, record)
+        request = outcome(SetDataRequest.decode, Reader(record))
+        assert (err == ErrorCode.MARSHALLING_ERROR) == (request is JuteError)
+        is_set = request is not JuteError and request.path == b"/a" and request.version in (-1, 0)
+        assert (not err, house.data(b"/a")) == (is_set, request.data if is_set else b"before")
 
 
 def by_multi_record(record):

@@ -14,13 +14,13 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-def check(tree: Tree, identities: bytes, path: bytes, version: int) -> None:
+def check(tree: Tree, path: bytes, version: int) -> None:
     """Refuse unless the znode is there and its version is `version` or that is -1."""
     if tree.tenants is not None:
-        tree.require_role(READ, path, identities)
+        tree.require_role(READ, path)
     node = tree.nodes.get(path)
     if node is None:
         raise Refused(ErrorCode.NO_NODE if check_path(path) else ErrorCode.BAD_ARGUMENTS)
-    tree.require(READ, path, identities)
+    tree.require(READ, path)
     if version != -1 and version != version_of(node):
         raise Refused(ErrorCode.BAD_VERSION)

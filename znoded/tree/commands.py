@@ -26,7 +26,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 
-from znoded.jute.primitives import LONG, Reader, encode_ustring, encode_vector
+from znoded.jute.primitives import INT, LONG, Reader, encode_ustring, encode_vector
 from znoded.tree.acl import Identity
 
 #: Time in ms since the epoch, session id, attach, sequence, op, length of the identities in bytes.
@@ -76,6 +76,12 @@ def with_time(commands: Iterable[bytes], time_ms: int) -> list[bytes]:
 def encode_identities(identities: Iterable[Identity]) -> bytes:
     """The identities of a connection, as its commands carry them."""
     return encode_vector(list(identities), lambda identity: encode_ustring(identity[0]) + encode_ustring(identity[1]))
+
+
+def identities_of(command: bytes) -> bytes:
+    """The encoded identities of a command whose head is valid."""
+    (size_bytes,) = INT.unpack_from(command, HEAD_BYTES - INT.size)
+    return command[HEAD_BYTES : HEAD_BYTES + size_bytes]
 
 
 def _read_identity(reader: Reader) -> Identity:

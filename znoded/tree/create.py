@@ -13,7 +13,7 @@ from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, check_name, is_plain_name
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import CreateFields, create_fields, create_ttl_fields
+from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
@@ -46,14 +46,15 @@ _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pac
 
 def _create_op(*, with_stat: bool, with_ttl: bool = False, is_container: bool = False) -> ClientOp:
     """The reply is the path, and perhaps the Stat."""
+    decode = create_ttl_fields if with_ttl else create_fields
 
-    def create(tree: Tree, session: Session, identities: bytes, fields: CreateFields) -> bytes:
-        path, data, acl, flags, ttl_ms, _ = fields
+    def create(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
+        path, data, acl, flags, ttl_ms, _ = decode(command, at)
         acl = None if acl is OPEN_ACL else acl or ()
-        path, stat = create_node(tree, session, identities, path, data, acl, flags, is_container, ttl_ms)
+        path, stat = create_node(tree, session, path, data, acl, flags, is_container, ttl_ms)
         return _pack_int(len(path)) + path + stat if with_stat else _pack_int(len(path)) + path
 
-    return create_ttl_fields if with_ttl else create_fields, create
+    return create
 
 
 create = _create_op(with_stat=False)
@@ -66,7 +67,6 @@ create_container = _create_op(with_stat=True, is_container=True)
 def create_node(
     tree: Tree,
     session: Session,
-    identities: bytes,
     path: bytes | None,
     data: bytes,
     acl: Acls | None,
@@ -86,7 +86,7 @@ def create_node(
     if not slash or NUL in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if acl is not None:
-        acl = tree.requested_acl(acl, identities)
+        acl = tree.requested_acl(acl)
     nodes, parent = tree.nodes, above or b"/"
     created = tree.created.get(parent, 0)
     if flags in _SEQUENTIAL:
@@ -94,13 +94,13 @@ def create_node(
         path = above + slash + name
     concerns_tenants = tree.tenants is not None or ROOT <= path < BEHIND_ROOT
     if concerns_tenants:
-        tree.require_role(CREATE, path, identities)
+        tree.require_role(CREATE, path)
     parent_node = nodes.get(parent)
     if parent_node is None:
         raise Refused(ErrorCode.NO_NODE)
     parent_acl = tree.acls.get(parent)
     if parent_acl is not None:
-        tree.require(CREATE, parent, identities)
+        tree.require(CREATE, parent)
     if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
     is_below_root_twice = len(above) == 1  # as //a, whose parent would be / all the same
@@ -129,7 +129,7 @@ def create_node(
         keyspace.check(tree, added_bytes + acl_bytes, overhead_bytes)
         if concerns_tenants:
             tenant_writes.check_overhead(tree, path, 1, acl_bytes, data_bytes, overhead_bytes)
-            tenant_writes.check(tree, identities, path, data[4:], 1, data_bytes, not flags and not is_container)
+            tenant_writes.check(tree, path, data[4:], 1, data_bytes, not flags and not is_container)
 
     zxid, time_ms, dirty = tree.zxid, tree.time_ms, tree.dirty
     if undo := tree.undo:

@@ -12,7 +12,7 @@ from znoded.tree.acl import DELETE
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, parent_of
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import VersionFields
+from znoded.tree.request_fields import path_and_version
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
 from znoded.tree.znode import (
     BEFORE_CHILD_FIELDS,
@@ -38,21 +38,27 @@ _NODE_DELETED, _CHILDREN_CHANGED = int(EventType.NODE_DELETED), int(EventType.NO
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
 
 
-def delete(tree: Tree, session: Session, identities: bytes, fields: VersionFields) -> bytes:
-    """op delete: version -1 matches any. Raises Refused, in the order of protocol facts 3, or JuteError."""
-    path, version, _ = fields
+def delete(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
+    """op delete."""
+    path, version, _ = path_and_version(command, at)
     if path is None:
         raise JuteError("delete of a null path")
+    delete_node(tree, path, version)
+    return b""
+
+
+def delete_node(tree: Tree, path: bytes, version: int) -> None:
+    """Delete a znode if its version is `version` or that is -1. Raises Refused, in the order of protocol facts 3."""
     above, slash, _ = path.rpartition(b"/")
     if not slash or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if tree.tenants is not None or tree.moves.frozen or ROOT <= path < BEHIND_ROOT:
-        tree.require_role(DELETE, path, identities)
+        tree.require_role(DELETE, path)
     parent = above or b"/"
     if parent not in tree.nodes:
         raise Refused(ErrorCode.NO_NODE)
     if parent in tree.acls:
-        tree.require(DELETE, parent, identities)
+        tree.require(DELETE, parent)
     node = tree.nodes.get(path)
     if node is None:
         raise Refused(ErrorCode.NO_NODE)
@@ -61,7 +67,6 @@ def delete(tree: Tree, session: Session, identities: bytes, fields: VersionField
     if path in tree.children:
         raise Refused(ErrorCode.NOT_EMPTY)
     remove_node(tree, path)
-    return b""
 
 
 def remove_node(tree: Tree, path: bytes) -> None:

@@ -13,9 +13,9 @@ from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
 from znoded.tree.check import check
 from znoded.tree.create import create_node
-from znoded.tree.delete import delete
+from znoded.tree.delete import delete_node
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, MultiOps
+from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, multi_ops
 from znoded.tree.set_data import set_data
 from znoded.tree.undo import Undo
 
@@ -29,20 +29,21 @@ _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
 )
 
 
-def multi(tree: Tree, session: Session, identities: bytes, operations: MultiOps) -> bytes:
+def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
+    operations = multi_ops(command, at)
     results: list[bytes] = []
     try:
         with Undo(tree):
             for op, fields in operations:
                 tree.pulse()
                 if op == DELETE:
-                    delete(tree, session, identities, fields)
+                    delete_node(tree, fields[0], fields[1])
                     results.append(_DELETED)
                 elif op == SET_DATA:
-                    results.append(_SET + set_data(tree, session, identities, fields))
+                    results.append(_SET + set_data(tree, session, command, fields[1]))
                 elif op == CHECK:
-                    check(tree, identities, fields[0], fields[1])
+                    check(tree, fields[0], fields[1])
                     results.append(_CHECKED)
                 else:
                     path, data, acl, flags, ttl_ms, _ = fields
@@ -52,9 +53,7 @@ def multi(tree: Tree, session: Session, identities: bytes, operations: MultiOps)
                     elif op == CREATE_TTL and flags < _CONTAINER_FLAGS:
                         op, ttl_ms = _CREATE, None
                     is_container = op == _CREATE_CONTAINER
-                    path, stat = create_node(
-                        tree, session, identities, path, data, acl or (), flags, is_container, ttl_ms
-                    )
+                    path, stat = create_node(tree, session, path, data, acl or (), flags, is_container, ttl_ms)
                     made = encode_int(len(path)) + path
                     results.append(_CREATED + made if op == _CREATE else _CREATED_WITH_STAT + made + stat)
     except Refused as refused:

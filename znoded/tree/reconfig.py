@@ -15,7 +15,7 @@ from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import ReconfigRequest
 from znoded.tree import quota
-from znoded.tree.acl import WRITE, Identity
+from znoded.tree.acl import WRITE, Identity, allowed
 from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES
 from znoded.tree.refusal import Refused
 from znoded.tree.znode import data_bytes_of, with_data, with_version
@@ -41,15 +41,15 @@ class Asked(NamedTuple):
     operator: Identity | None = None
 
 
-def reconfig(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op reconfig as a client sends it, at a member that stands alone: no leader decided it."""
-    ReconfigRequest.decode(Reader(record))
+    ReconfigRequest.decode(Reader(command, at))
     raise Refused(ErrorCode.UNIMPLEMENTED if tree.options.reconfig else ErrorCode.RECONFIG_DISABLED)
 
 
-def decided_reconfig(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """A reconfig that its leader decided: the reply is that of getData for CONFIG."""
-    reader = Reader(record)
+    reader = Reader(command, at)
     err, roster, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
         raise Refused(_error_code(err))
@@ -98,7 +98,8 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
 
 def check_rights(tree: Tree, identities: bytes) -> None:
     """Refuse who may not write CONFIG. ZooKeeper looks at this last. Raises Refused, JuteError."""
-    tree.require(WRITE, CONFIG, identities)
+    if CONFIG in tree.acls and not allowed(tree.acls[CONFIG], WRITE, tree.identities(identities)):
+        raise Refused(ErrorCode.NO_AUTH)
 
 
 def original(command: bytes) -> bytes:

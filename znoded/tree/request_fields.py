@@ -12,17 +12,13 @@ from typing import Any, TypeAlias
 
 from znoded.jute.multi import MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
-from znoded.jute.primitives import INT, NULL, JuteError, Reader
+from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import OPEN_ACL, OPEN_ACL_RECORD, Acls
 
 #: Path, data, ACL, flags, time to live in ms, end.
 CreateFields: TypeAlias = tuple[bytes | None, bytes, Acls | None, int, int | None, int]
-#: Path, data, version, end.
-SetFields: TypeAlias = tuple[bytes | None, bytes, int, int]
-#: Path, version, end.
-VersionFields: TypeAlias = tuple[bytes | None, int, int]
-#: Each op with its fields.
+#: Each op with its fields, the path first. Those of a setData are the path and where its request begins.
 MultiOps: TypeAlias = list[tuple[int, Any]]
 
 DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
@@ -38,7 +34,7 @@ _unpack_two_ints = struct.Struct(">ii").unpack_from
 _HEADER_BYTES = MULTI_HEADER.size
 
 
-def path_and_version(record: bytes, at: int) -> VersionFields:
+def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
     """A delete or a check."""
     try:
         (size,) = _unpack_int(record, at)
@@ -51,35 +47,25 @@ def path_and_version(record: bytes, at: int) -> VersionFields:
         raise _truncated(record) from None
 
 
-def path_data_and_int(record: bytes, at: int) -> SetFields:
-    """A setData, where the int is the version; or the start of a create, where it is the length of the ACL."""
+def create_fields(record: bytes, at: int) -> CreateFields:
+    """A create without a time to live. With valid flags, an open ACL is the object `OPEN_ACL`."""
     try:
         (size,) = _unpack_int(record, at)
         at += 4
-        if size < 0:
-            path, data_at = _null(size), at
-        else:
-            data_at = at + size
-            path = record[at:data_at]
+        data_at = at + size if size > 0 else at
+        path = record[at:data_at] if size >= 0 else _null(size)
         (size,) = _unpack_int(record, data_at)
         if size < 0:
             _null(size)
-            return path, NULL, _unpack_int(record, data_at + 4)[0], data_at + 8
-        end = data_at + 4 + size
-        return path, record[data_at:end], _unpack_int(record, end)[0], end + 4
-    except struct.error:
-        raise _truncated(record) from None
-
-
-def create_fields(record: bytes, at: int) -> CreateFields:
-    """A create without a time to live. With valid flags, an open ACL is the object `OPEN_ACL`."""
-    path, data, entries, end = path_data_and_int(record, at)
-    acl_at = end - 4
-    open_end = acl_at + _OPEN_ACL_AND_FLAGS_BYTES
-    flags = _OPEN_ACL_FLAGS.get(record[acl_at:open_end])
-    if flags is not None:
-        return path, data, OPEN_ACL, flags, None, open_end
-    try:
+            size = 0
+        acl_at = data_at + 4 + size
+        data = record[data_at:acl_at]
+        end = acl_at + _OPEN_ACL_AND_FLAGS_BYTES
+        flags = _OPEN_ACL_FLAGS.get(record[acl_at:end])
+        if flags is not None:
+            return path, data, OPEN_ACL, flags, None, end
+        (entries,) = _unpack_int(record, acl_at)
+        end = acl_at + 4
         for _ in range(entries):  # each has its rights, a scheme and an id
             _, size = _unpack_two_ints(record, end)
             end += 8 + size if size > 0 else 8
@@ -119,7 +105,11 @@ def multi_ops(record: bytes, at: int) -> MultiOps:
         elif op in (DELETE, CHECK):
             path, _, at = fields = path_and_version(record, at)
         elif op == SET_DATA:
-            path, _, _, at = fields = path_data_and_int(record, at)
+            path, size, data_at = path_and_version(record, at)  # the length of the data is where a version would be
+            if size < 0:
+                _null(size)
+                size = 0
+            fields, at = (path, at), data_at + size + 4
         elif op == CREATE_TTL:
             path, _, _, _, _, at = fields = create_ttl_fields(record, at)
         else:

@@ -154,7 +154,7 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
     tree.dirty.sessions.add(session_id)
 
 
-def close_session(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op closeSession, asked for by the client: a clean end, after which no lock is kept."""
     _end(tree, session, frozenset())
     return b""

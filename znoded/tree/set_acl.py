@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-def set_acl(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def set_acl(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op setACL: the reply is the Stat. Only the aversion moves, and no watch fires (protocol facts 4)."""
-    request = SetAclRequest.decode(Reader(record))
+    request = SetAclRequest.decode(Reader(command, at))
     path = request.path
     if path is None or not check_path(path):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    acl = tree.requested_acl(request.acl, identities)
-    tree.require_role(ADMIN, path, identities)
+    acl = tree.requested_acl(request.acl)
+    tree.require_role(ADMIN, path)
     node = tree.nodes.get(path)
     if node is None:
         raise Refused(ErrorCode.NO_NODE)
-    tree.require(ADMIN, path, identities)
+    tree.require(ADMIN, path)
     if request.version not in (-1, aversion_of(node)):
         raise Refused(ErrorCode.BAD_VERSION)
     added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(tree.acls.get(path))

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import struct
 from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
+from znoded.jute.primitives import INT, JuteError
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import WRITE
 from znoded.tree.history.block import DATA_CHANGED
 from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import SetFields
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
 from znoded.tree.znode import DATA_FIELDS, INT32_MAX, KEPT_WITH_DATA, STAT_BYTES, next_version, owner_of
@@ -19,29 +20,42 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
-_unpack_kept, _pack_stat = KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
+_unpack_int, _unpack_kept, _pack_stat = INT.unpack_from, KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
 _STAT_AT = -STAT_BYTES
+_EMPTY_NODE_BYTES = INT.size + STAT_BYTES
 #: The quotas, and behind them the tenants' policies, sort from here on.
 _FIRST_RESERVED = quota.ROOT_SLASH
 
 
-def set_data(tree: Tree, session: Session, identities: bytes, fields: SetFields) -> bytes:
-    """op setData: the reply is the Stat. Raises Refused, in the order of protocol facts 3."""
-    path, data, wanted_version, _ = fields
-    if path is None:
-        path = b""  # a bad path here, and not malformed
+def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
+    """op setData: the reply is the Stat. Raises Refused, in the order of protocol facts 3, or JuteError.
+
+    A null path is a bad path here, like an empty one. The request is decoded in place: this is the most common write.
+    """
+    try:
+        (path_bytes,) = _unpack_int(command, at)
+        at += 4
+        data_at = at + path_bytes if path_bytes > 0 else at
+        (size,) = _unpack_int(command, data_at)
+        data_bytes = size if size > 0 else 0
+        version_at = data_at + 4 + data_bytes
+        (wanted_version,) = _unpack_int(command, version_at)
+    except struct.error:
+        raise JuteError("a setData that is cut off") from None
+    if path_bytes < -1 or size < -1:
+        raise JuteError("a setData with a negative length")
+    path, data = command[at:data_at], command[data_at:version_at]
     is_reserved = _FIRST_RESERVED <= path < BEHIND_ROOT
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
-        tree.require_role(WRITE, path, identities)
+        tree.require_role(WRITE, path)
     before = tree.nodes.get(path)
     if before is None:
         raise Refused(ErrorCode.NO_NODE if check_path(path) else ErrorCode.BAD_ARGUMENTS)
     acl = tree.acls.get(path)
     if acl is not None:
-        tree.require(WRITE, path, identities)
-    data_bytes = len(data) - 4
-    added_bytes = data_bytes + 4 + STAT_BYTES - len(before)
+        tree.require(WRITE, path)
+    added_bytes = data_bytes + _EMPTY_NODE_BYTES - len(before)
     if added_bytes > 0 and tree.quotas:
         quota.check(tree, path, 0, added_bytes)
     czxid, ctime, version, middle, tail = _unpack_kept(before, _STAT_AT)
@@ -53,7 +67,7 @@ def set_data(tree: Tree, session: Session, identities: bytes, fields: SetFields)
         if data_bytes > SETTING_BYTES:
             tenant_writes.check_overhead(tree, path, 0, 0, data_bytes)
         is_plain = is_reserved and not owner_of(before) and path not in tree.kinds
-        tenant_writes.check(tree, identities, path, data[4:], 0, added_bytes, is_plain)
+        tenant_writes.check(tree, path, data[4:], 0, added_bytes, is_plain)
 
     zxid, time_ms = tree.zxid, tree.time_ms
     if tree.undo is not None:

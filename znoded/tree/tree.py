@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from znoded import __version__
 from znoded.feature_level import Level, UpgradeNeeded
@@ -43,6 +43,7 @@ from znoded.tree.commands import (
     SET_ROSTER,
     TXN,
     IdentityCache,
+    identities_of,
 )
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
@@ -63,7 +64,6 @@ from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
 from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_roster
 from znoded.tree.refusal import Refused
-from znoded.tree.request_fields import multi_ops, path_and_version, path_data_and_int
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
@@ -84,6 +84,7 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
 # Looked up once: every command comes by.
+_CLOSE_SESSION = int(Op.CLOSE_SESSION)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
@@ -173,6 +174,8 @@ class Tree:
         #: What a multi under way has to put back if it fails.
         self.undo: Undo | None = None
         self._identities = IdentityCache()
+        #: The client's command that is being applied, until `sender` has decoded its identities; then these.
+        self._sender: bytes | Identities = ()
         self._make_reserved_nodes()
 
     def _make_reserved_nodes(self) -> None:
@@ -209,6 +212,7 @@ class Tree:
         return self._apply_each(first_index, commands, stops_at_unknown=True)
 
     def _apply_each(self, index: int, commands: Iterable[bytes], stops_at_unknown: bool) -> Iterator[Applied]:
+        session: Session | None = None  # kept for the next command, since those of a session mostly come together
         for command in commands:
             self.zxid = self.base + index
             index += 1
@@ -223,18 +227,21 @@ class Tree:
                 if identities_bytes < 0 or record_at > command_bytes:
                     raise Refused(ErrorCode.MARSHALLING_ERROR)
                 if op not in CLIENT_OPS or sequence == EXPIRY_SEQUENCE:
+                    session, body = None, b""  # it may end the session
                     INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
-                    body = b""
                 else:
-                    session = self.sessions.get(session_id)
-                    if session is None:
-                        raise Refused(ErrorCode.SESSION_EXPIRED)
+                    if session is None or session.id != session_id:
+                        session = self.sessions.get(session_id)
+                        if session is None:
+                            raise Refused(ErrorCode.SESSION_EXPIRED)
+                        self.dirty.sessions.add(session_id)
                     if attach != session.attach or sequence != session.sequence + 1:
                         raise Refused(ErrorCode.SESSION_MOVED)
                     session.sequence = sequence
-                    self.dirty.sessions.add(session_id)
-                    decode, act = CLIENT_OPS[op]
-                    body = act(self, session, command[HEAD_BYTES:record_at], decode(command, record_at))
+                    self._sender = command
+                    body = CLIENT_OPS[op](self, session, command, record_at)
+                    if op == _CLOSE_SESSION:
+                        session = None
                 err = 0
             except Refused as refused:
                 err, body = refused.err, b""
@@ -274,19 +281,26 @@ class Tree:
         """The identities that a command carries. Raises JuteError."""
         return self._identities.decode(encoded)
 
-    def require(self, perm: int, path: bytes, identities: bytes) -> None:
-        """Refuse who lacks the right `perm` on a znode."""
+    def sender(self) -> Identities:
+        """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""
+        sender = self._sender
+        if isinstance(sender, bytes):
+            self._sender = sender = self._identities.decode(identities_of(sender))
+        return sender
+
+    def require(self, perm: int, path: bytes) -> None:
+        """Refuse a sender who lacks the right `perm` on a znode."""
         acl = self.acls.get(path)
         if acl is None:
             return
         if type(acl) is LongAcl:
             self.pulse()
-        if not allowed(acl, perm, self._identities.decode(identities)):
+        if not allowed(acl, perm, self.sender()):
             raise Refused(ErrorCode.NO_AUTH)
 
-    def requested_acl(self, acl: Acls | None, identities: bytes) -> Acls | None:
+    def requested_acl(self, acl: Acls | None) -> Acls | None:
         """What is stored for the ACL of a request. Raises Refused or JuteError."""
-        undo, sender = self.undo, self._identities.decode(identities)
+        undo, sender = self.undo, self.sender()
         if acl is OPEN_ACL and self.options.acl_entries > 0:
             return None
         try:
@@ -300,16 +314,16 @@ class Tree:
             self.refusals["acl_entries"] += refused.err == ErrorCode.QUOTA_EXCEEDED
             raise
 
-    def require_role(self, perm: int, path: bytes, identities: bytes) -> None:
-        """Refuse who lacks a role with the right `perm`, and writes to a frozen tenant.
+    def require_role(self, perm: int, path: bytes) -> None:
+        """Refuse a sender who lacks a role with the right `perm`, and writes to a frozen tenant.
 
         This comes first, so that no error tells what exists.
         """
         if self.tenants is not None:
-            is_allowed = self.tenants.allows(perm, path, self._identities.decode(identities))
+            is_allowed = self.tenants.allows(perm, path, self.sender())
         else:
             is_reserved = perm != READ and is_policy_path(path) and self.level >= Level.ONE_ENGINE
-            is_allowed = not is_reserved or SUPER in self._identities.decode(identities)
+            is_allowed = not is_reserved or SUPER in self.sender()
         if not is_allowed:
             raise Refused(ErrorCode.NO_AUTH)
         if self.moves.frozen:
@@ -442,27 +456,25 @@ def _unknown(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
-def _record(command: bytes, at: int) -> bytes:
-    return command[at:]
-
-
-#: What decodes the request at a place in a command, and what carries it out. That takes the tree, the session, the
-#: encoded identities and the decoded request, and gives the reply record.
-ClientOp: TypeAlias = tuple[Callable[[bytes, int], Any], Callable[[Tree, Session, bytes, Any], bytes]]
+#: Takes the tree, the session, the command and where its request begins; gives the reply record.
+ClientOp: TypeAlias = Callable[[Tree, Session, bytes, int], bytes]
 CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
-    int(Op.CREATE): create,
-    int(Op.CREATE2): create2,
-    int(Op.CREATE_CONTAINER): create_container,
-    int(Op.CREATE_TTL): create_ttl,
-    int(Op.DELETE): (path_and_version, delete),
-    int(Op.SET_DATA): (path_data_and_int, set_data),
-    int(Op.MULTI): (multi_ops, multi),
-    int(Op.SET_ACL): (_record, set_acl),
-    int(Op.RECONFIG): (_record, reconfig),
-    int(Op.CLOSE_SESSION): (_record, close_session),
-    DECIDED_RECONFIG: (_record, decided_reconfig),
-    TXN: (_record, txn),
-    int(Op.SYNC): (_record, begin.sync),
+    int(op): act
+    for op, act in {
+        Op.CREATE: create,
+        Op.DELETE: delete,
+        Op.SET_DATA: set_data,
+        Op.SET_ACL: set_acl,
+        Op.MULTI: multi,
+        Op.CREATE2: create2,
+        Op.RECONFIG: reconfig,
+        Op.CREATE_CONTAINER: create_container,
+        Op.CREATE_TTL: create_ttl,
+        Op.CLOSE_SESSION: close_session,
+        DECIDED_RECONFIG: decided_reconfig,
+        TXN: txn,
+        Op.SYNC: begin.sync,
+    }.items()
 }
 
 #: Takes the tree, the session id, the attach and the record.

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
+from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
 from znoded.tree.create import create_node
-from znoded.tree.delete import delete
+from znoded.tree.delete import delete_node
 from znoded.tree.paths import nearest, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
@@ -55,17 +56,17 @@ _EPHEMERAL = frozenset((CreateFlags.EPHEMERAL, CreateFlags.EPHEMERAL_SEQUENTIAL)
 _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL))
 
 
-def txn(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """The reply is a TxnReply. An op that is refused undoes the others, and is a success of the command itself.
 
     A compare or a get needs READ. Raises Refused (SESSION_EXPIRED without the owner, NO_AUTH for a compare), JuteError.
     """
-    request = TxnRequest.decode(Reader(record))
+    request = TxnRequest.decode(Reader(command, at))
     owner = tree.sessions.get(request.owner) if request.owner else None
     if request.owner and owner is None:
         raise Refused(ErrorCode.SESSION_EXPIRED)
     # All of them, so that what may not be read is refused whatever the others say.
-    verdicts = [_holds(tree, identities, compare) for compare in request.compares or ()]
+    verdicts = [_holds(tree, compare) for compare in request.compares or ()]
     holds = all(verdicts)
     results: list[OpResult] = []
     levels = read_bytes = 0
@@ -75,23 +76,23 @@ def txn(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes
                 tree.pulse()
                 levels += (op.path or b"").count(b"/") if op.parents else 0
                 if op.kind == Kind.GET:
-                    tree.require_role(READ, op.path or b"", identities)
+                    tree.require_role(READ, op.path or b"")
                     read_bytes += len(tree.nodes.get(op.path or b"", b""))
                 if levels > LEVELS_MOST or (read_bytes > READ_BYTES and results):
                     raise Refused(ErrorCode.QUOTA_EXCEEDED)
-                result = _carry_out(tree, owner, session, identities, op)
+                result = _carry_out(tree, owner, session, op)
                 results.append(result)
     except Refused as refused:
         return TxnReply(holds, len(results), refused.err, ()).encode()
     return TxnReply(holds, NONE_FAILED, ErrorCode.OK, tuple(results)).encode()
 
 
-def _holds(tree: Tree, identities: bytes, compare: Compare) -> bool:
+def _holds(tree: Tree, compare: Compare) -> bool:
     path = compare.path or b""
-    tree.require_role(READ, path, identities)
+    tree.require_role(READ, path)
     node = tree.nodes.get(path)
     if node is not None:
-        tree.require(READ, path, identities)
+        tree.require(READ, path)
     if compare.target == Target.VALUE:
         if node is None:
             return compare.relation == Relation.NOT_EQUAL
@@ -114,28 +115,28 @@ def _stands(left: int | bytes, relation: int, right: int | bytes) -> bool:
     return _RELATIONS[relation](left, right)
 
 
-def _carry_out(tree: Tree, owner: Session | None, session: Session, identities: bytes, op: TxnOp) -> OpResult:
+def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -> OpResult:
     """Carry out one op: its result. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
         if path in tree.nodes:
-            tree.require(READ, path, identities)
+            tree.require(READ, path)
         return OpResult(path, tree.nodes.get(path))
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
-        set_data(tree, session, identities, (path, encode_buffer(op.data), op.version, 0))
+        set_data(tree, session, SetDataRequest(path, op.data, op.version).encode(), 0)
         return OpResult(path, tree.nodes[path])
     if op.kind == Kind.DELETE:
-        delete(tree, session, identities, (path, op.version, 0))
+        delete_node(tree, path, op.version)
         return OpResult(path, None)
     if op.kind not in (Kind.CREATE, Kind.PUT):
         raise JuteError(f"an op of kind {op.kind}")
     if op.flags in _EPHEMERAL and owner is None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    made = _create(tree, owner or session, identities, path, op)
+    made = _create(tree, owner or session, path, op)
     return OpResult(made, tree.nodes[made])
 
 
-def _create(tree: Tree, owner: Session, identities: bytes, path: bytes, op: TxnOp) -> bytes:
+def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
     """Create a znode: the path it got.
 
     The parents that are missing are created, if that is asked for, with the same ACL. An infix stands between the
@@ -143,17 +144,17 @@ def _create(tree: Tree, owner: Session, identities: bytes, path: bytes, op: TxnO
     different places.
     """
     if op.parents:
-        _create_parents(tree, owner, identities, path, op.acl)
+        _create_parents(tree, owner, path, op.acl)
     if op.infix is not None and op.flags in _SEQUENTIAL:
         path = numbered(path, tree.created.get(parent_of(path), 0)) + op.infix
-    made, _ = create_node(tree, owner, identities, path, encode_buffer(op.data), op.acl, op.flags)
+    made, _ = create_node(tree, owner, path, encode_buffer(op.data), op.acl, op.flags)
     return made
 
 
-def _create_parents(tree: Tree, owner: Session, identities: bytes, path: bytes, acl: Acls | None) -> None:
+def _create_parents(tree: Tree, owner: Session, path: bytes, acl: Acls | None) -> None:
     end = path.find(b"/", len(nearest(path, tree.nodes)))
     while end > 0:
         if path[:end] not in tree.nodes:
             tree.pulse()
-            create_node(tree, owner, identities, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT)
+            create_node(tree, owner, path[:end], _EMPTY, acl, CreateFlags.PERSISTENT)
         end = path.find(b"/", end + 1)

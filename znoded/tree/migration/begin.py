@@ -46,9 +46,9 @@ def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-def sync(tree: Tree, session: Session, identities: bytes, record: bytes) -> bytes:
+def sync(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op sync, which is in the log only if it was sent while ZooKeeper ordered the writes."""
-    path = Reader(record).ustring()
+    path = Reader(command, at).ustring()
     return encode_ustring(None if path is None else readable(path))
 
 

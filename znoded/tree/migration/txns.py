@@ -71,7 +71,7 @@ def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehear
         add_session(tree, txn.session, change.timeout_ms)
     elif type(change) is CloseSession:
         if txn.session in tree.sessions:
-            close_session(tree, tree.sessions[txn.session], b"", b"")
+            close_session(tree, tree.sessions[txn.session], b"", 0)
     else:
         return 0, _change(tree, txn, change, asked.op in _WITH_STAT)
     return 0, b""

@@ -29,9 +29,7 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-def check(
-    tree: Tree, identities: bytes, path: bytes, value: bytes, added_nodes: int, added_bytes: int, is_plain: bool
-) -> None:
+def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: int, is_plain: bool) -> None:
     """Refuse a write that the roles allowed. This is the last check: the first policy switches tenants on here.
 
     `is_plain`: the znode is persistent, and is no container and has no time to live.
@@ -46,7 +44,7 @@ def check(
         if not is_plain:
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         if path != ROOT:
-            _check_policy(tree, identities, name_in(path), value)
+            _check_policy(tree, name_in(path), value)
 
 
 def check_overhead(
@@ -111,12 +109,12 @@ def _scan(tenants: Tenants, tenant: Tenant, path: bytes, value: bytes) -> None:
             raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-def _check_policy(tree: Tree, identities: bytes, name: bytes, text: bytes) -> None:
+def _check_policy(tree: Tree, name: bytes, text: bytes) -> None:
     try:
         policy = parse_policy(name, text)
     except InvalidPolicy:
         raise Refused(ErrorCode.BAD_ARGUMENTS) from None
     if tree.tenants is None:
         tree.tenants = Tenants(tree, tree.zxid)
-    elif SUPER not in tree.identities(identities) and policy.limits != tree.tenants.by_name[name].policy.limits:
+    elif SUPER not in tree.sender() and policy.limits != tree.tenants.by_name[name].policy.limits:
         raise Refused(ErrorCode.NO_AUTH)
