@@ -20,7 +20,8 @@ from twisted.python.failure import Failure
 from tests.server.harness import House
 from znoded.net import polling
 from znoded.net.listen import Listener
-from znoded.net.polling import PolledServer, SocketPoller
+from znoded.net.polled_transport import PolledServer
+from znoded.net.polling import SocketPoller
 from znoded.server.connection import ClientConnection
 from znoded.server.listeners import Ports
 

@@ -17,7 +17,7 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.policies import WrappingFactory
 from twisted.python.failure import Failure
 
-from znoded.net.polling import filter_input, hand_over
+from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import InvalidHeader, may_be_header, parse_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor

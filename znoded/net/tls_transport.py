@@ -16,7 +16,7 @@ from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.net.polling import filter_input, hand_over
+from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor_types import Reactor
