@@ -58,6 +58,7 @@ from znoded.server.subscribers import Subscribers
 from znoded.server.unconnected import UnconnectedSessions
 from znoded.server.unread_output import UnreadOutput
 from znoded.status.clients import Clients
+from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.four_letter_words import Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.server_view import BackendView
@@ -145,6 +146,7 @@ class FrontEnd(Generic[BackendT]):
         self.admission, self.stats = state.admission, state.stats
         #: Called after each batch of commands, when its replies are sent.
         self.applied: Subscribers[[]] = Subscribers()
+        self.survey = ClusterSurvey(None if config.is_proxy else config.member)
         self.tenancy = Tenancy(
             state,
             availability,
