@@ -127,6 +127,7 @@ def _state(tree):
     for table, key, value in copy_rows(tree, 0):
         stored[table.decode()][key] = value
     del stored["meta"][tables.HISTORY_OLDEST]
+    stored["meta"].pop(b"history_time", None)  # how much history is kept is each member's own choice
     state = {
         table: sorted(stored[table].items()) for table in ("nodes", "created", "acls", "kinds", "sessions", "meta")
     }

@@ -16,6 +16,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags, admin_client, is_admin_given
+from znoded.cli.moment import FORMS, Moment, MomentType, revision_of
 from znoded.cli.output import session_text, warn
 from znoded.cli.repeats import repeated
 from znoded.cli.zk_client import Command, Connection, about, connection_options, failure
@@ -216,33 +217,20 @@ def history_client(connection: Connection, admin: str, data_dir: str | None) -> 
     return admin_client(admin, connection.auth, data_dir)
 
 
-class Revision(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """A zxid: decimal, or hexadecimal as ZooKeeper's tools show it."""
-
-    name = "revision"
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        try:
-            return int(value, 16 if value.lower().startswith("0x") else 10)
-        except ValueError:
-            self.fail(f"{value!r} is not a revision, such as 1234 or 0x4d2", param, ctx)
-
-
 def reader_options(command: Command) -> Command:
     """Give a click command the connection options and `--at`. It gets a `TreeReader` as its parameter `tree`."""
 
     @connection_options
-    @click.option("--at", "revision", type=Revision(), help="Read the past, through --admin.")
+    @click.option("--at", type=MomentType(), help=f"Read the past, through --admin: {FORMS}.")
     @admin_address_flags
     @wraps(command)
     def with_tree(
-        connection: Connection, revision: int | None, admin: str, data_dir: str | None, **others: Any
+        connection: Connection, at: Moment | None, admin: str, data_dir: str | None, **others: Any
     ) -> int | None:
-        if revision is not None:
+        if at is not None:
+            history = history_client(connection, admin, data_dir)
             with about(others["path"]):
-                return command(
-                    tree=PastTree(connection, history_client(connection, admin, data_dir), revision), **others
-                )
+                return command(tree=PastTree(connection, history, revision_of(history, at)), **others)
         if click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
             raise click.ClickException("--admin is used only with --at; the present is read by --hosts")
         connection = replace(connection, token_dir=data_dir)

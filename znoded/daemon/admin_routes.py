@@ -10,6 +10,7 @@ from prometheus_client.registry import Collector
 
 from znoded.access.operator import OperatorAccess
 from znoded.admin.alarms import AlarmRoutes
+from znoded.admin.changes import Changes
 from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.status import LookAtReadiness, Status
@@ -56,7 +57,8 @@ ROUTES = (
     # The tree and its sessions
     Route("GET", "/znode", Znodes.znode, CLIENT, ALL),
     Route("GET", "/znode/children", Znodes.children, CLIENT, ALL),
-    Route("GET", "/znode/history", Znodes.history, CLIENT, ALL),
+    Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
+    Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
     Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
     # The cluster
@@ -135,6 +137,7 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
         Metrics(metrics),
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
+        Changes(reads),
         Sessions(
             reads,
             front_end.sessions,

@@ -57,6 +57,7 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
             directory = stored and history.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
                 yield tables.META, tables.HISTORY_OLDEST, LONG.pack(segment.last_revision)
+                yield tables.META, tables.HISTORY_TIME, LONG.pack(segment.last_time_ms)
                 return
             yield BLOCKS, segment.key, stored
             yield DIRECTORIES, segment.key, directory

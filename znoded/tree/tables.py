@@ -9,7 +9,8 @@ meta       zxid, term, cell_secret, options, session_numbers, history_oldest, ro
            base and jumps, once the zxid has jumped; level and keyspace, from feature level 2; migration, during one;
            tenants, the zxid of the first policy, once there has been one;
            receipts, while a session has one; moves and ending_sessions, from feature level 3, while used;
-           alarms, from feature level 4, while there is one; voter_memory, from feature level 5, while a voter has any
+           alarms, from feature level 4, while there is one;
+           from feature level 5, history_time, and voter_memory while a voter has any
 
 The history has tables of its own (`history_log`, `history_segment`).
 """
@@ -42,7 +43,7 @@ NODES, CREATED, ACLS, KINDS = b"nodes", b"created", b"acls", b"kinds"
 SESSIONS, META = b"sessions", b"meta"
 #: The tables that the state digest covers, beside most of `meta`.
 COMPARED = (NODES, CREATED, ACLS, KINDS, SESSIONS)
-HISTORY_OLDEST = b"history_oldest"
+HISTORY_OLDEST, HISTORY_TIME = b"history_oldest", b"history_time"
 
 #: Keys and their new values, None for what is deleted.
 Changed: TypeAlias = dict[bytes, bytes | None]
@@ -56,7 +57,7 @@ _SESSION_NUMBER = struct.Struct(">Bq")
 #: The limit in force and the default.
 _KEYSPACE = struct.Struct(">qq")
 #: Keys of `meta` that may differ between members with the same state. The zxid at a given index implies the base.
-_NOT_COMPARED = (HISTORY_OLDEST, b"base", b"jumps")
+_NOT_COMPARED = (HISTORY_OLDEST, HISTORY_TIME, b"base", b"jumps")
 
 
 class Dirty:
@@ -151,6 +152,7 @@ def meta_of(tree: Tree) -> Changed:
         b"options": tree.options.encode(),
         b"session_numbers": _encode_numbers(tree.session_numbers),
         HISTORY_OLDEST: LONG.pack(tree.history.oldest),
+        HISTORY_TIME: LONG.pack(tree.history.dropped_time_ms) if tree.level >= Level.HEALING else None,
         b"roster": tree.roster,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
@@ -236,6 +238,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
     tree.alarms = alarms.decode(meta[b"alarms"]) if b"alarms" in meta else {}
     tree.history.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
+    tree.history.dropped_time_ms = tree.history.dropped_time_ms or LONG.unpack(meta.get(HISTORY_TIME, bytes(8)))[0]
     tree.history.acl_changed(tree.zxid)  # maybe
     tree.dirty_bytes = 0
     _find_children_and_owners(tree)

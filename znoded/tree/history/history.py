@@ -127,6 +127,23 @@ class History(HistorySearch):
         """An ACL changed: the zxids in a Stat do not tell."""
         self.last_acl_revision = revision
 
+    # ---- times
+
+    def oldest_time_ms(self) -> int:
+        """Since when the tree is known."""
+        first = next(self.blocks_after(self.oldest), None)
+        if first is None:
+            return self.dropped_time_ms or self._tree.time_ms
+        return min(self.dropped_time_ms or first.time_ms(0), first.time_ms(0))
+
+    def revision_at(self, time_ms: int) -> int:
+        """The revision just before the first change that was made after `time_ms`, which is not too old."""
+        for block in self.blocks_after(self.revision_before(time_ms)):
+            for place, revision in enumerate(block.revisions):
+                if block.time_ms(place) > time_ms:
+                    return max(self.oldest, revision - 1)
+        return self._tree.zxid
+
     # ---- one znode
 
     def node_at(self, path: bytes, revision: int) -> PastNode | None:

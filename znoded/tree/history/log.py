@@ -108,6 +108,8 @@ class HistoryLog:
     def reset(self, oldest: int) -> None:
         """Forget everything up to the revision `oldest`, and that anything was stored."""
         self.oldest = oldest
+        #: No change that is dropped was made later than this; 0 while that is unknown.
+        self.dropped_time_ms = 0
         #: What the blocks and directories take, wherever they are; `unstored_bytes` those of no checkpoint.
         self.size_bytes = self.unstored_bytes = 0
         self._newest: list[Record] = []
@@ -237,7 +239,7 @@ class HistoryLog:
             self._close_newest()
         while self._oldest_end() is not None:
             self._drop_oldest()
-        self.oldest = oldest
+        self.oldest, self.dropped_time_ms = oldest, 0
 
     def _oldest_end(self) -> Segment | TailBlock | None:
         """What has the last change of the segment that is to be dropped next, or would be one."""
@@ -257,7 +259,7 @@ class HistoryLog:
             self._sealed_in_flight = max(0, self._sealed_in_flight - 1)
         self._dropped.append(segment)
         self.size_bytes -= segment.size_bytes
-        self.oldest = segment.last_revision
+        self.oldest, self.dropped_time_ms = segment.last_revision, segment.last_time_ms
 
     def _take_from_memory(self) -> Segment:
         """The first of the segments that are in memory, which is there no longer."""
@@ -273,6 +275,7 @@ class HistoryLog:
         for _ in range(self._sealed_in_flight):
             self._stored.append(self._take_from_memory())
         self.compact(now_ms)
+        self.dropped_time_ms = self.dropped_time_ms or now_ms
         self._sealed_in_flight = len(self._sealed)
         self._dropped_in_flight, self._dropped = self._dropped, []
         self._unstored_in_flight, self.unstored_bytes = self.unstored_bytes, 0

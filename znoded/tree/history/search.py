@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Iterator
-from itertools import chain
+from itertools import chain, takewhile
 
 from znoded.tree.history.block import SEPARATOR, Block, PackedBlock
 from znoded.tree.history.log import BLOCK_BYTES, HistoryLog, TailBlock
@@ -40,6 +40,11 @@ class HistorySearch(HistoryLog):
             yield self._unpacked.get(block.key) or self._unpack(block.key, block.data)
         if self._newest:
             yield self._of_newest()
+
+    def revision_before(self, time_ms: int) -> int:
+        """A revision that no change made after `time_ms` precedes, and that few earlier changes follow."""
+        ends = takewhile(lambda end: end.last_time_ms <= time_ms, chain[Segment | TailBlock](self._stored, self._tail))
+        return max((end.last_revision for end in ends), default=self.oldest)
 
     def touches_of(self, path: bytes, revision: int) -> Iterator[Touch]:
         """How `path` is touched after `revision`, and maybe before, in order."""

@@ -1,0 +1,67 @@
+"""Revisions, times and ages as people type them."""
+
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from znoded.cli.moment import Moment, parse_moment
+
+NOW = datetime(2026, 3, 1, 13, 10, tzinfo=UTC)
+
+
+@pytest.fixture(autouse=True)
+def one_hour_east(monkeypatch):
+    monkeypatch.setenv("TZ", "CET-1")
+    time.tzset()
+    yield
+    monkeypatch.undo()
+    time.tzset()
+
+
+@pytest.mark.parametrize("text", ["1234", "0x4d2", "0X4D2", " 1234\n"])
+def test_a_number_is_a_revision(text):
+    assert parse_moment(text, NOW) == Moment("revision", 1234)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "texts"),
+    [
+        (600, "10m|10min|10 min|10m ago|10 minutes ago|10 Minutes|-10m|now-10m|600s|10mins ago"),
+        (5400, "1h30m|1.5h|1 hour 30 minutes ago|90 min ago"),
+        (3600, "an hour ago|1hr|1H"),
+        (172_800, "2d|2 days ago"),
+        (0, "now|0s"),
+    ],
+)
+def test_ages(seconds, texts):
+    for text in texts.split("|"):
+        assert parse_moment(text, NOW) == Moment("age_ms", seconds * 1000), text
+
+
+@pytest.mark.parametrize(
+    ("meant", "texts"),
+    [
+        ("2026-03-01T13:05:30", "2026-03-01T13:05:30Z|2026-03-01t13:05:30z|2026-03-01 13:05:30 UTC|@1772370330"),
+        ("2026-03-01T13:05:30", "2026-03-01T14:05:30+01:00|2026-03-01 08:05:30 -0500|2026-03-01T13:05:30+0000"),
+        ("2026-03-01T13:05:30", "2026-03-01 14:05:30|2026-03-01 14:05:30 CET|14:05:30|13:05:30Z|13:05:30 UTC"),
+        ("2026-03-01T13:05:30", "Sun Mar  1 14:05:30 CET 2026|Sun Mar  1 01:05:30 PM UTC 2026"),
+        ("2026-03-01T13:05:30", "Sun 2026-03-01 13:05:30 UTC|Sun, 01 Mar 2026 13:05:30 GMT"),
+        ("2026-03-01T13:05:30.250", "2026-03-01 14:05:30,250|2026-03-01T13:05:30.250000Z|14:05:30.25"),
+        ("2026-03-01T13:05", "14:05|2:05pm|2:05 PM|today 14:05|2026-03-01 14:05"),
+        ("2026-03-01T08:05", "9:05|09:05|2026-03-01 9:05"),
+        ("2026-02-28T22:55", "23:55|yesterday 23:55|yesterday at 11:55pm"),
+        ("2026-02-28T23:00", "2026-03-01|12am"),
+    ],
+)
+def test_times_without_a_zone_are_local(meant, texts):
+    time_ms = round(datetime.fromisoformat(meant + "Z").timestamp() * 1000)
+    for text in texts.split("|"):
+        assert parse_moment(text, NOW) == Moment("time_ms", time_ms), text
+
+
+@pytest.mark.parametrize(
+    "text", ["", "soon", "1.5", "25:00", "13pm", "01/02/2026", "14:05 EST", "2026-13-01", "10 months", "@nan", "@1e99"]
+)
+def test_what_is_unclear_is_refused(text):
+    assert parse_moment(text, NOW) is None
