@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import socket
+import struct
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from types import SimpleNamespace
@@ -80,8 +81,8 @@ def test_the_words_call_it_an_observer_and_only_mntr_and_conf_add_lines(tier):
     follower = next(member for member in tier.cell if member.mode() == "follower")
     assert re.sub(":.*", "", word(tier.edge, "srvr")) == re.sub(":.*", "", word(follower, "srvr"))
     assert tier.edge.mode() == "observer"
-    monitor = dict(line.split("\t") for line in word(tier.edge, "mntr").splitlines())
-    assert (monitor["zk_server_state"], monitor["zk_proxy_name"]) == ("observer", NAME)
+    values = dict(line.split("\t") for line in word(tier.edge, "mntr").splitlines())
+    assert (values["zk_server_state"], values["zk_proxy_name"]) == ("observer", NAME)
     assert {"proxy=true", "serverId=-1", "dataDir="} <= set(word(tier.edge, "conf").splitlines())
     for each in ("cons", "crst", "dirs", "dump", "envi", "isro", "srst", "stat", "wchc", "wchp", "wchs"):
         assert word(tier.edge, each) not in ("", f"{NOT_SERVING}\n"), each
@@ -104,6 +105,58 @@ def test_its_metrics_are_documented_and_none_is_one_that_alerts_take_for_a_membe
     assert {name for name in found if name.startswith("znoded_proxy_")} == own
     assert (found["znoded_proxy_serving"], found["znoded_proxy_upstream_connected"]) == (1, 1)
     assert not found.keys() & {"znoded_serving", "znoded_writes_accepted", "znoded_leader_changes_total"}
+
+
+#: What Zabbix's template "Zookeeper by HTTP" reads: of every server, of the leader, and of each connection.
+ZABBIX_KEYS = {
+    "approximate_data_size", "avg_election_time", "avg_fsynctime", "avg_latency", "avg_snapshottime",
+    "bytes_received_count", "cnt_election_time", "cnt_fsynctime", "cnt_snapshottime", "commit_count",
+    "connection_drop_count", "connection_rejected", "connection_revalidate_count", "diff_count", "ephemerals_count",
+    "global_sessions", "local_sessions", "looking_count", "max_file_descriptor_count", "max_latency", "min_latency",
+    "num_alive_connections", "open_file_descriptor_count", "outstanding_requests", "packets_received", "packets_sent",
+    "revalidate_count", "server_state", "snap_count", "uptime", "version", "watch_count", "znode_count",
+}  # fmt: skip
+ZABBIX_LEADER_KEYS = {
+    "learners", "pending_syncs", "quorum_size", "synced_followers", "synced_non_voting_followers", "synced_observers",
+}  # fmt: skip
+ZABBIX_CONNECTION_KEYS = {
+    "avg_latency", "max_latency", "min_latency", "outstanding_requests", "packets_received", "packets_sent",
+    "remote_socket_address",
+}  # fmt: skip
+
+
+def monitor(server):
+    return json.loads(ask(server, "/commands/monitor")[1])
+
+
+def test_every_server_has_what_zabbix_reads(tier):
+    leader = next(member for member in tier.cell if member.mode() == "leader")
+    for server in (*tier.cell, tier.edge):
+        keys = ZABBIX_KEYS | ZABBIX_LEADER_KEYS if server is leader else ZABBIX_KEYS
+        with connected(server.address):
+            listing = json.loads(ask(server, "/commands/connections")[1])
+        assert (listing["connections"][0].keys() >= ZABBIX_CONNECTION_KEYS, listing["secure_connections"]) == (True, [])
+        assert keys <= monitor(server).keys()
+        assert keys <= set(re.findall(r"^zk_(\w+)", word(server, "mntr"), re.M))
+    wait_for_value(lambda: monitor(leader)["diff_count"], lambda count: count >= 2)
+    edge = monitor(tier.edge)
+    assert (edge["snap_count"], edge["commit_count"] > 0, edge["cnt_election_time"] > 0) == (1, True, True)
+    assert not metrics(tier.edge).keys() & {"znoded_commit_count_total", "znoded_fsync_duration_seconds_count"}
+
+
+def test_the_leader_counts_the_sessions_that_are_resumed_elsewhere(tier):
+    leader = next(member for member in tier.cell if member.mode() == "leader")
+    before = [monitor(member)["revalidate_count"] for member in tier.cell]
+    with connected(leader.address) as client:
+        session_id, password = client.client_id
+        request = struct.pack(">iqiqi16s", 0, 0, 10_000, session_id, 16, password)
+        for server in (*tier.cell, tier.edge):
+            if server is not leader:
+                with socket.create_connection(("127.0.0.1", server.port), timeout=30) as connection:
+                    connection.sendall(struct.pack(">i", len(request)) + request)
+                    assert password in connection.recv(100)
+    grown = [monitor(member)["revalidate_count"] - count for member, count in zip(tier.cell, before, strict=True)]
+    assert grown == [3 * (member is leader) for member in tier.cell]
 
 
 def test_the_inherited_superuser_is_its_operator_and_a_members_token_is_not(tier):

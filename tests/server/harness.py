@@ -19,6 +19,7 @@ from znoded.jute.ops import Op
 from znoded.server.connection import ClientConnection
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.bus import PeerBus
+from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
 
 OPEN_ACL = i4(1) + i4(31) + string(b"world") + string(b"anyone")
@@ -43,6 +44,7 @@ class HandReplica:
         self.bus = PeerBus(lambda: 1, lambda kind: (), lambda *frame: None)
         self._reactor = reactor
         self.timings = Timings(reactor.seconds)
+        self.sync_counts = SyncCounts()
         self.term = 1
         self.writable = True
         self._index = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import House, create, get_children, get_data, ping, set_data
+from tests.server.harness import House, close, create, get_children, get_data, ping, set_data
 from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values
@@ -88,3 +88,26 @@ def test_failed_authentications_are_counted() -> None:
     house = House()
     house.client().send(auth(b"unknown", b""))
     assert monitor(house)["auth_failed_count"] == 1
+
+
+def test_bytes_count_once_although_they_wait_for_the_leader_or_for_the_rest_of_their_frame() -> None:
+    house = FollowersHouse()
+    client = house.client()
+    before, frame = house.member.stats.received_bytes, get_data(1, b"/")
+    house.replica.confirms = None
+    client.send(frame[:5])
+    client.send(frame[5:])
+    while house.replica.asked:
+        house.replica.asked.pop()(True)
+    assert (client.replies(), house.member.stats.received_bytes - before) == ([(1, 0)], len(frame))
+
+
+def test_a_connection_is_dropped_if_its_client_goes_without_closing_the_session() -> None:
+    house = House()
+    closes, drops = house.client(), house.client()
+    closes.send(close(1))
+    house.replica.commit()
+    closes.drop()
+    assert monitor(house)["connection_drop_count"] == 0
+    drops.drop()
+    assert monitor(house)["connection_drop_count"] == 1

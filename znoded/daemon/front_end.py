@@ -62,6 +62,7 @@ from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.four_letter_words import Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.server_view import BackendView
+from znoded.status.stats import ServerStats
 from znoded.tenants.metrics import tenant_metrics
 from znoded.tenants.moves import TenantMoves
 from znoded.tenants.tenancy import Tenancy
@@ -236,7 +237,7 @@ class FrontEnd(Generic[BackendT]):
         )
         self.coalescer = ReadCoalescer(self.pipeline.serve, self._has_answered_all, self._crowd_changed)
         serves = [self.pipeline.serve, self.coalescer.serve if config.batch_delays else self.pipeline.serve]
-        serve_read, serve_polled = (_after(hosting.catch_up, serve) for serve in serves)
+        serve_read, serve_polled = (_receiver(self.stats, hosting.catch_up, serve) for serve in serves)
         self.connections = Connections(
             state,
             availability,
@@ -487,15 +488,19 @@ class FrontEnd(Generic[BackendT]):
             self.batch_policy.switch(has_crowd)
 
 
-def _after(step: Callable[[], None] | None, serve: Callable[[Received], None]) -> Callable[[Received], None]:
-    if step is None:
-        return serve
+def _receiver(
+    stats: ServerStats, catch_up: Callable[[], None] | None, serve: Callable[[Received], None]
+) -> Callable[[Received], None]:
+    """Takes what was read from sockets. Bytes are counted here, since the pipeline sees those that wait twice."""
 
-    def serve_after_step(received: Received) -> None:
-        step()
+    def receive(received: Received) -> None:
+        for _, data in received:
+            stats.received_bytes += len(data)
+        if catch_up is not None:
+            catch_up()
         serve(received)
 
-    return serve_after_step
+    return receive
 
 
 async def stop_all(front_ends: Sequence[FrontEnd[Any]]) -> None:

@@ -15,6 +15,7 @@ from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.metrics import sync_metrics
 from znoded.status.ensemble import Ensemble, Peer
 from znoded.status.server_view import AvailabilityView, ListenersView, StateView
 from znoded.tree import reconfig
@@ -51,6 +52,8 @@ class ReplicaStatus:
 
     def metrics(self) -> Iterator[Metric]:
         yield from log_metrics(self._replica)
+        syncs = self._replica.sync_counts
+        yield from sync_metrics(self._feed, syncs.from_log, syncs.from_snapshot)
         yield schedule_metric(self._state.config.backup)
         yield from upgrade_metrics(self._state.config.hold_feature_level)
         if not self._replica.standalone:

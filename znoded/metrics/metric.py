@@ -54,6 +54,8 @@ class Metric:
     labels: Labels
     #: Of a histogram that ZooKeeper has too. It is also reported under this name, in ms.
     zookeeper_name: str = ""
+    #: False if it is reported under ZooKeeper's name only.
+    has_znoded_name: bool = True
 
     @property
     def series(self) -> tuple[str, frozenset[tuple[str, str]]]:
@@ -98,6 +100,11 @@ def durations(
 def info(name: str, value: str) -> Metric:
     """A string. In Prometheus it is a label of `znoded_member_info`."""
     return Metric(Kind.INFO, name, value, "", "", PARENT, {})
+
+
+def zookeeper_only(metric: Metric) -> Metric:
+    """A member's metric at a proxy: sums and alerts over znoded's names stay about members."""
+    return replace(metric, has_znoded_name=False)
 
 
 def monitor_values(metrics: Iterable[Metric]) -> dict[str, int | float | str]:

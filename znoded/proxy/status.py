@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 
 from znoded.metrics.histogram import Histogram
-from znoded.metrics.metric import PARENT, Metric, counter, gauge, info
+from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info, zookeeper_only
 from znoded.proxy.feed.cluster_proxies import listed_proxies
 from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.metrics import sync_metrics
+from znoded.proxy.feed.wire import index_of
 from znoded.proxy.upstream import Upstream
 from znoded.server.metrics import digest_metrics
 from znoded.status.clients import Clients
@@ -73,6 +75,17 @@ class UpstreamStatus:
         yield counter("proxy_upstream_changes", upstream.changes, "changes", "Upstreams after the first one", PARENT)
         yield counter("proxy_snapshots", upstream.snapshots, "snapshots", "Snapshots loaded", PARENT)
         yield from digest_metrics(*upstream.latest_digest)
+        yield from sync_metrics(self._feed)
+        yield from map(zookeeper_only, self._observer_metrics())
+
+    def _observer_metrics(self) -> Iterator[Metric]:
+        """What ZooKeeper's tools expect of every server. To find an upstream is a proxy's election."""
+        upstream = self._upstream
+        yield counter("commit_count", index_of(self._state.tree), "entries", "Log entries applied", PARENT)
+        yield counter("looking_count", upstream.outage_count, "times", "No upstream confirmed reads", PARENT)
+        yield durations("election_duration_seconds", upstream.outages, "Without an upstream", PARENT, "election_time")
+        yield durations("fsync_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "fsynctime")
+        yield durations("checkpoint_duration_seconds", Histogram(), "A proxy has no disk", PARENT, "snapshottime")
 
     def overview(self) -> dict[str, object]:
         upstream, cells = self._upstream, self.cells()

@@ -16,6 +16,7 @@ from twisted.logger import Logger
 
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
+from znoded.metrics.histogram import Histogram
 from znoded.net.call_soon import call_soon_of
 from znoded.net.reactor_types import Reactor
 from znoded.proxy.addresses import Addresses
@@ -64,6 +65,9 @@ class Upstream:
         self.writable = False
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
+        #: How often it had no upstream that confirms reads, its start included, and how long those times lasted.
+        self.outage_count = 1
+        self.outages = Histogram()
         self._reactor = reactor
         self._call_soon = call_soon_of(reactor)
         self._front = front
@@ -341,6 +345,7 @@ class Upstream:
     def _become_late(self) -> None:
         if not self._is_late:
             self._is_late, self._late_since_s = True, self._reactor.seconds()
+            self.outage_count += 1
 
     @property
     def _wants_another(self) -> bool:
@@ -518,6 +523,7 @@ class Upstream:
         self._search.succeeded(link.address)
         if self._is_late:
             self._is_late, self._was_current = False, True
+            self.outages.observe(self._reactor.seconds() - self._late_since_s)
             log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
             self._front.leader_reached()
             self._wake()

@@ -257,6 +257,7 @@ class ClientConnection(Protocol):
         server.connection_made(self)
 
     def connectionLost(self, reason: Failure = Failure(ConnectionDone())) -> None:
+        self.server.stats.dropped_count += self.state is not ENDED and not self.is_own
         self.state = ENDED
         self.kept = None
         self.out.clear()

@@ -128,6 +128,8 @@ class Handshake:
         self.request_count = 0
         self.zxid_ahead_count = 0
         self.revalidate_count = 0  # those that asked for a session they had
+        #: At the leader: sessions that a client of another member or of a proxy asked to resume.
+        self.remote_resume_count = 0
 
     def forget_all(self) -> None:
         """What would answer those that wait may have been applied unseen; they are closed."""
@@ -345,6 +347,7 @@ class Handshake:
         """A connection, here or at another member, took a session over, or may not."""
         state = self._state
         self._resumes.attached(session_id)
+        self.remote_resume_count += self._backend.leads and self._availability.serving and not self._is_own(attach)
         live = state.sessions.get(session_id)
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)

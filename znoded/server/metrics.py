@@ -36,7 +36,11 @@ TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED)
 
 
 def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metric]:
-    """Watches and logins."""
+    """Traffic, watches and logins."""
+    yield counter("bytes_received_count", stats.received_bytes, "bytes", "Received from clients", SUM)
+    yield counter(
+        "connection_drop_count", stats.dropped_count, "connections", "Ended by the client or the network", SUM
+    )
     yield gauge("watch_count", watches.data_count + watches.children_count, "watches", "Data and child watches", SUM)
     yield durations("watch_delivery_delay_seconds", stats.watch_delays, "From a write to its notifications", SUM)
     yield counter("auth_failed_count", stats.auth_failures, "requests", "Failed auth requests and SASL exchanges", SUM)
@@ -62,6 +66,8 @@ def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric
     """Clients on their way to a session."""
     yield counter("connection_request_count", handshake.request_count, "requests", "Connect requests", SUM)
     yield counter("connection_revalidate_count", handshake.revalidate_count, "requests", "Session resumptions", SUM)
+    text = "Session resumptions at other servers, counted by the leader"
+    yield counter("revalidate_count", handshake.remote_resume_count, "requests", text, PARENT)
     text = "Refused because the client saw a higher zxid"
     yield counter("connection_refused_zxid_ahead", handshake.zxid_ahead_count, "connections", text, SUM)
     yield gauge("resumes_waiting", len(resumes), "connections", "Clients that wait for a session that they had", SUM)

@@ -34,6 +34,8 @@ class MetricCollector(Collector):
                 if isinstance(metric.value, str):
                     texts[metric.name] = metric.value
                     continue
+                if not metric.has_znoded_name:
+                    continue
                 name = PREFIX + metric.name
                 if name not in families:
                     families[name] = Family(name, _help(metric), metric.kind.value)

@@ -58,7 +58,15 @@ class RequestStats:
 class ServerStats(RequestStats):
     """What is counted for the whole server only. `srst` leaves these alone: Prometheus expects them to grow."""
 
-    __slots__ = ("auth_failures", "ensemble_checks", "reads", "watch_delays", "writes")
+    __slots__ = (
+        "auth_failures",
+        "dropped_count",
+        "ensemble_checks",
+        "reads",
+        "received_bytes",
+        "watch_delays",
+        "writes",
+    )
 
     def __init__(self) -> None:
         super().__init__()
@@ -66,5 +74,8 @@ class ServerStats(RequestStats):
         self.writes = Histogram()
         self.watch_delays = Histogram()
         self.auth_failures = 0
+        self.received_bytes = 0
+        #: Connections that the client or the network ended before the server did.
+        self.dropped_count = 0
         #: Auth requests of the scheme `ensemble`, by their result.
         self.ensemble_checks = {"success": 0, "skip": 0, "fail": 0}

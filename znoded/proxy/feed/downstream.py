@@ -174,6 +174,7 @@ class Downstream:
             return
         self.is_subscribed = True
         if batches is not None:
+            feed.resumed_count += 1
             for first_index, commands in batches:
                 self._out += wire.command_frames(first_index, commands)
             self.send_now(wire.encode(Kind.STARTED))

@@ -71,6 +71,8 @@ class Feed:
         self._publish_index = publish_index
         #: Snapshots begun, and proxies dropped for being too slow.
         self.snapshot_count = self.dropped_count = 0
+        #: Subscriptions that went on from the backlog, without a snapshot.
+        self.resumed_count = 0
         #: How often a proxy asked for a snapshot because its copy differed.
         self.diverged_count = 0
         self._downstreams: dict[PeerConnection, Downstream] = {}

@@ -93,6 +93,7 @@ class PeerEvents:
         if (to := self._receivers()) is None:
             return
         to.members.forget_file_report(raft_id)
+        to.snapshots.counts.connected(raft_id)
         if raft_id == to.node.leader:
             to.proposals.own.give_again()
             to.leader.leader_reached()

@@ -52,6 +52,7 @@ from znoded.zab_raft.replica.retention import Retention
 from znoded.zab_raft.replica.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.start import Recovered
 from znoded.zab_raft.replica.startup import MakePeers, Startup
+from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.throttle import Throttle
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.replica.upgrade import Upgrade
@@ -100,6 +101,7 @@ class Replica:
         self.standalone = options.standalone
         self.backlog_limit_bytes = options.storage.backlog_limit_bytes
         self.timings = Timings(reactor.seconds)
+        self.sync_counts = SyncCounts()
         self.bus = PeerBus(lambda: self._running.id, self._recipients, lambda *frame: self._peers.send(*frame))
         self._reactor = reactor
         self._call_soon = call_soon_of(reactor)
@@ -239,6 +241,7 @@ class Replica:
             log_thread,
             write_queue,
             events,
+            self.sync_counts,
             wake,
             turn,
         )

@@ -20,6 +20,7 @@ from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.spool import SpoolingSource
 from znoded.zab_raft.replica.state import CellState, read_cell
+from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.write_queue import Arrival, WriteQueue
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer
@@ -45,6 +46,7 @@ class SnapshotTransfer:
         log_thread: LogThread,
         write_queue: WriteQueue,
         events: EventLog,
+        counts: SyncCounts,
         wake: Callable[[], None],
         turn: Callable[[], None],
     ) -> None:
@@ -59,6 +61,7 @@ class SnapshotTransfer:
         self._log_thread = log_thread
         self._write_queue = write_queue
         self._events = events
+        self.counts = counts
         self._wake = wake
         self._turn = turn
         #: The checkpoint was replaced by one that the machine does not have yet.
@@ -96,6 +99,7 @@ class SnapshotTransfer:
             return
         snapshot = Snapshot(source.index, source.term, cell.configuration)
         self._events.snapshot_started(message.to, source.index)
+        self.counts.snapshot_started(node.term, message.to)
         self._sources[message.to] = source
         self._peers.send_snapshot(message._replace(term=node.term, snapshot=snapshot), source)
 
@@ -105,6 +109,8 @@ class SnapshotTransfer:
         if leadership := self._node.raft.leadership:
             for raft_id in (*self._verifying_for, *self._sources):
                 leadership.snapshot_under_way(raft_id)
+            others = {raft_id: each for raft_id, each in self._node.progress.items() if raft_id != self._node.id}
+            self.counts.tick(self._node.term, others, self._peers.connected)
 
     def _open_source(self) -> tuple[SpoolingSource, CellState]:
         source = self._store.source()
