@@ -40,7 +40,7 @@ def range_at(
     while resume_after is not None and len(found) < limit:
         part = history.range_slice(prefix, revision, resume_after, limit - len(found), children)
         resume_after = part.resume_after
-        found += [(path, node) for path, node, _ in part.nodes]
+        found += [(path, node) for path, node, *_ in part.nodes]
         if part.unsorted is not None:
             children[part.unsorted] = sorted(history._tree.children[part.unsorted])
     return found

@@ -309,7 +309,7 @@ def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
     client.close()
     house.session(0x200)
     for _ in range(2):
-        house.tree.history.add((house.tree.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b""))
+        house.tree.history.add((house.tree.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
         house.tree.zxid += 1
     store(house, checkpoint)
     segments = [decode_segment(value) for value in checkpoint.tables[b"history_segments"].values()]
@@ -418,7 +418,7 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:
     paths = [b"/a", b"/a/b", b"/c/d", b"/c/e"]
-    block = Block([(1, 1, ChangeKind.CREATED, path, b"", b"node", None, bytes(32)) for path in paths])
+    block = Block([(1, 1, ChangeKind.CREATED, path, b"", b"node", None, bytes(32), b"", None) for path in paths])
     assert [sorted(each) for each in block.touched()] == [paths, [], [b"/", b"/c"]]
 
 

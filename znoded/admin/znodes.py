@@ -9,6 +9,7 @@ from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import Reader
 from znoded.tree.acl import Acls
+from znoded.tree.create import CONTAINER
 from znoded.tree.history.history import PastNode
 from znoded.tree.znode import parsed_stat
 
@@ -34,12 +35,13 @@ class Znodes:
         """Value, Stat and ACL."""
         found, revision = await self._readable(call)
         acl = _acl(found.acl, self._tree.may_see_hashes(found.path, found.acl, call.viewer.identities))
-        return {"path": found.path.decode(), "revision": revision, **version_fields(found.node), "acl": acl}
+        kind = {"container": found.kind == CONTAINER, "ttl_ms": found.kind or None}
+        return {"path": found.path.decode(), "revision": revision, **version_fields(found.node), "acl": acl, **kind}
 
     async def children(self, call: Call) -> Answer:
         """A page of sorted names."""
         limit = call.number("limit", 1, PAGE_CHILDREN_MOST) or PAGE_CHILDREN
-        (path, node, _), revision = await self._readable(call)
+        (path, node, *_), revision = await self._readable(call)
         prefix, count = path.rstrip(b"/") + b"/", parsed_stat(node).num_children
         page, more = await self._reads.children(path, revision, prefix + call.text("after"), limit)
         names = [child.path[len(prefix) :].decode(errors="replace") for child in page]

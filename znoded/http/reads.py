@@ -127,7 +127,7 @@ class Reads:
         self.require_role(path, identities)
         if revision is None:
             revision = tree.zxid
-            found = PastNode(path, tree.nodes[path], tree.acls.get(path)) if path in tree.nodes else None
+            found = tree.history.present(path, tree.nodes[path]) if path in tree.nodes else None
         else:
             with history_errors():
                 found = tree.history.node_at(path, revision)
@@ -224,7 +224,7 @@ def present_acl(tree: Tree, path: bytes, node: bytes | None) -> Acls | None:
 
 def may_read_version(tree: Tree, version: PastNode, identities: Identities) -> bool:
     """A version needs READ by the ACL that it had. While its value is current, it needs it by the present ACL too."""
-    path, node, acl = version
+    path, node, acl, _ = version
     return tree.may_read(path, acl, identities) and allowed(present_acl(tree, path, node), READ, identities)
 
 

@@ -26,7 +26,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 
-from znoded.jute.primitives import INT, LONG, Reader, encode_ustring, encode_vector
+from znoded.jute.primitives import LONG, Reader, encode_ustring, encode_vector
 from znoded.tree.acl import Identity
 
 #: Time in ms since the epoch, session id, attach, sequence, op, length of the identities in bytes.
@@ -78,14 +78,13 @@ def encode_identities(identities: Iterable[Identity]) -> bytes:
     return encode_vector(list(identities), lambda identity: encode_ustring(identity[0]) + encode_ustring(identity[1]))
 
 
-def identities_of(command: bytes) -> bytes:
-    """The encoded identities of a command whose head is valid."""
-    (size_bytes,) = INT.unpack_from(command, HEAD_BYTES - INT.size)
-    return command[HEAD_BYTES : HEAD_BYTES + size_bytes]
-
-
 def _read_identity(reader: Reader) -> Identity:
     return reader.ustring() or b"", reader.ustring() or b""
+
+
+def decode_identities(identities: bytes) -> tuple[Identity, ...]:
+    """The opposite of `encode_identities`; no bytes are no identities. Raises JuteError."""
+    return tuple(Reader(identities).vector(_read_identity, least_item_bytes=8) or ()) if identities else ()
 
 
 class IdentityCache:
@@ -98,7 +97,7 @@ class IdentityCache:
         """The identities of a command. Raises JuteError."""
         known = self._known.get(identities)
         if known is None:
-            known = tuple(Reader(identities).vector(_read_identity, least_item_bytes=8) or ()) if identities else ()
+            known = decode_identities(identities)
             if len(self._known) >= _CACHED_IDENTITIES:
                 self._known.clear()
             self._known[identities] = known

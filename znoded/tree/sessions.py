@@ -11,6 +11,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import LONG, Reader
 from znoded.tree import lock_delay
 from znoded.tree.delete import remove_node
+from znoded.tree.history.authors import Cause, encode_author, with_cause
 from znoded.tree.refusal import Refused
 from znoded.tree.zookeeper_password import zookeeper_password
 
@@ -156,7 +157,8 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op closeSession, asked for by the client: a clean end, after which no lock is kept."""
-    _end(tree, session, frozenset())
+    tree.author = with_cause(tree.author, Cause.CLOSE, session.id)
+    end_session(tree, session)
     return b""
 
 
@@ -168,10 +170,11 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
         raise Refused(ErrorCode.SESSION_EXPIRED)
     if term != tree.term or attach != session.attach:
         raise Refused(ErrorCode.SESSION_MOVED)
-    _end(tree, session, lock_delay.to_keep(tree, session))
+    tree.author = encode_author(Cause.EXPIRY, session_id)
+    end_session(tree, session, lock_delay.to_keep(tree, session))
 
 
-def _end(tree: Tree, session: Session, kept: Set[bytes]) -> None:
+def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) -> None:
     """The session goes, and its ephemerals but those kept. Sorted: every member must fire the same events."""
     del tree.sessions[session.id]
     tree.receipts.pop(session.id, None)

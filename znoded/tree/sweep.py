@@ -12,6 +12,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import remove_node
+from znoded.tree.history.authors import Cause, encode_author
 from znoded.tree.moves.state import Phase
 from znoded.tree.refusal import Refused
 from znoded.tree.znode import mtime_of, mzxid_of, pzxid_of
@@ -58,4 +59,6 @@ def delete_container(tree: Tree, session_id: int, attach: int, record: bytes) ->
     node = tree.nodes[path]
     if (mzxid_of(node), pzxid_of(node)) != (mzxid, pzxid):
         raise Refused(ErrorCode.BAD_VERSION)
+    cause = Cause.LOCK_DELAY if path in tree.kept else Cause.CONTAINER if tree.kinds[path] == CONTAINER else Cause.TTL
+    tree.author = encode_author(cause, 0)
     remove_node(tree, path)

@@ -43,10 +43,10 @@ from znoded.tree.commands import (
     SET_ROSTER,
     TXN,
     IdentityCache,
-    identities_of,
 )
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
+from znoded.tree.history.authors import UNKNOWN, Cause, encode_author, without_secrets
 from znoded.tree.history.history import History
 from znoded.tree.history.log import nothing_stored
 from znoded.tree.history.segment import ReadStored
@@ -84,7 +84,8 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
 # Looked up once: every command comes by.
-_CLOSE_SESSION = int(Op.CLOSE_SESSION)
+_CLOSE_SESSION, _CLIENT = int(Op.CLOSE_SESSION), int(Cause.CLIENT)
+_BY_SERVER = encode_author(Cause.SERVER, 0)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
 _READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
@@ -174,7 +175,9 @@ class Tree:
         #: What a multi under way has to put back if it fails.
         self.undo: Undo | None = None
         self._identities = IdentityCache()
-        #: The client's command that is being applied, until `sender` has decoded its identities; then these.
+        #: Who the history names for the command that is being applied (see `authors`).
+        self.author = UNKNOWN
+        #: The identities of the client's command that is being applied, encoded until `sender` is asked for them.
         self._sender: bytes | Identities = ()
         self._make_reserved_nodes()
 
@@ -213,6 +216,7 @@ class Tree:
 
     def _apply_each(self, index: int, commands: Iterable[bytes], stops_at_unknown: bool) -> Iterator[Applied]:
         session: Session | None = None  # kept for the next command, since those of a session mostly come together
+        identities: bytes | None = None  # likewise, with the author and the sender that follow from them
         for command in commands:
             self.zxid = self.base + index
             index += 1
@@ -228,6 +232,7 @@ class Tree:
                     raise Refused(ErrorCode.MARSHALLING_ERROR)
                 if op not in CLIENT_OPS or sequence == EXPIRY_SEQUENCE:
                     session, body = None, b""  # it may end the session
+                    self.author = _BY_SERVER
                     INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
                 else:
                     if session is None or session.id != session_id:
@@ -235,10 +240,13 @@ class Tree:
                         if session is None:
                             raise Refused(ErrorCode.SESSION_EXPIRED)
                         self.dirty.sessions.add(session_id)
+                        identities = None
                     if attach != session.attach or sequence != session.sequence + 1:
                         raise Refused(ErrorCode.SESSION_MOVED)
                     session.sequence = sequence
-                    self._sender = command
+                    if identities != command[HEAD_BYTES:record_at]:
+                        self._sender = identities = command[HEAD_BYTES:record_at]
+                        self.author = encode_author(_CLIENT, session_id) + without_secrets(identities)
                     body = CLIENT_OPS[op](self, session, command, record_at)
                     if op == _CLOSE_SESSION:
                         session = None
@@ -285,7 +293,7 @@ class Tree:
         """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""
         sender = self._sender
         if isinstance(sender, bytes):
-            self._sender = sender = self._identities.decode(identities_of(sender))
+            self._sender = sender = self._identities.decode(sender)
         return sender
 
     def require(self, perm: int, path: bytes) -> None:

@@ -16,6 +16,7 @@ from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
 from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
+from znoded.tree.history.authors import Cause, with_cause
 from znoded.tree.paths import nearest, parent_of
 from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
@@ -70,6 +71,7 @@ def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     holds = all(verdicts)
     results: list[OpResult] = []
     levels = read_bytes = 0
+    sender, tree.author = tree.author, with_cause(tree.author, Cause.API, request.owner)
     try:
         with Undo(tree):
             for op in (request.then if holds else request.otherwise) or ():
@@ -84,6 +86,8 @@ def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                 results.append(result)
     except Refused as refused:
         return TxnReply(holds, len(results), refused.err, ()).encode()
+    finally:
+        tree.author = sender
     return TxnReply(holds, NONE_FAILED, ErrorCode.OK, tuple(results)).encode()
 
 

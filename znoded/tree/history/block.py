@@ -5,6 +5,10 @@ packed  int count, int length of the paths, int length of the ACLs
         shorts: 0 or the place of an ACL in the list, nothing if there are none · paths with NULs between them
         ACLs, each as int length and vector of entries · 32 bytes for each creation and deletion
         znodes before · znodes after, each of which may be left out if the next change of its path has it
+        since 0.5: short count of authors, short count of lifetimes · authors, each as int length and bytes
+        shorts: the place of each change's author, nothing if there is one · each lifetime as short place and long
+
+Earlier versions ignore what follows the znodes, so that they read these blocks too.
 """
 
 from __future__ import annotations
@@ -14,13 +18,14 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from functools import cached_property
-from itertools import accumulate, compress
+from itertools import accumulate, compress, starmap
 from typing import NamedTuple, TypeAlias
 
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import Acls, encode_acl, indexed, size_bytes
+from znoded.tree.history.authors import UNKNOWN
 from znoded.tree.paths import parent_of
 from znoded.tree.quota import ROOT_SLASH
 
@@ -36,7 +41,8 @@ class ChangeKind(IntEnum):
 
 #: Revision, time in ms, kind, path, the znode before and after or nothing, its ACL (of one created, the new one; of an
 #: ACL that changed, the old one), and of a creation or deletion the end of the parent's Stat before, see PARENT_END.
-Record: TypeAlias = tuple[int, int, int, bytes, bytes, bytes, Acls | None, bytes]
+#: Then the author, and the lifetime of the znode before the change: its entry in `Tree.kinds`, if it had one.
+Record: TypeAlias = tuple[int, int, int, bytes, bytes, bytes, Acls | None, bytes, bytes, int | None]
 
 #: What of a parent's bytes the creation or deletion of a child changes, together with what lies between.
 PARENT_END = slice(-32, None)
@@ -49,6 +55,8 @@ SEPARATOR = b"\0"
 CREATED, DELETED, DATA_CHANGED, ACL_CHANGED = map(int, ChangeKind)
 _IS_CREATED_OR_DELETED = bytes(kind in (CREATED, DELETED) for kind in range(256))
 _HEAD = struct.Struct(">III")
+_COUNTS = struct.Struct(">HH")
+_LIFETIME = struct.Struct(">Hq")
 _END_BYTES = 32
 #: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
 _CHANGES_PER_REPEAT = 4
@@ -68,6 +76,14 @@ def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, bytes]:
     return numbers, b"".join(encode_buffer(encode_acl(kept_acl(acl))) for acl in distinct)
 
 
+def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> bytes:
+    count, places = len(authors), {author: place for place, author in enumerate(dict.fromkeys(authors))}
+    numbers = struct.pack(f">{count}H", *map(places.__getitem__, authors)) if len(places) > 1 else b""
+    limited = [] if lifetimes.count(None) == count else [each for each in enumerate(lifetimes) if each[1] is not None]
+    counts = _COUNTS.pack(len(places), len(limited))
+    return b"".join([counts, *map(encode_buffer, places), numbers, *starmap(_LIFETIME.pack, limited)])
+
+
 class Touched(NamedTuple):
     """Paths: of znodes that were not there before, of others that changed, of those of which only the children did."""
 
@@ -84,7 +100,7 @@ class Block:
         self.paths: Sequence[bytes]
         columns = zip(*records, strict=True)
         self.revisions, self._times, kinds, self.paths, self._befores, self._afters, *others = columns
-        self._block_acls, self._parent_ends = others
+        self._block_acls, self._parent_ends, self._authors, self._lifetimes = others
         self.kinds = bytes(kinds)
 
     def pack(self) -> bytes:
@@ -97,7 +113,8 @@ class Block:
         columns = longs(*self.revisions), longs(*self._times), struct.Struct(f">{2 * count}I").pack(*map(len, nodes))
         head = _HEAD.pack(count, len(paths), len(acl_list))
         parent_ends = filter(None, self._parent_ends)
-        return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes])
+        authors = _pack_authors(self._authors, self._lifetimes)
+        return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes, authors])
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
         """The znodes after the changes. Those that a later change has are left out, if they are many.
@@ -169,6 +186,16 @@ class Block:
     def parent_end(self, place: int) -> bytes:
         """The end of the parent's Stat before a creation or deletion."""
         value: bytes = self._parent_ends[place]
+        return value
+
+    def author(self, place: int) -> bytes:
+        """Who made a change, see `authors`."""
+        value: bytes = self._authors[place]
+        return value
+
+    def lifetime(self, place: int) -> int | None:
+        """Whether the znode before a change was a container or had a time to live, see Record."""
+        value: int | None = self._lifetimes[place]
         return value
 
     def touched(self) -> Touched:
@@ -253,6 +280,22 @@ class PackedBlock(Block):
     def parent_end(self, place: int) -> bytes:
         at = self._ends_at + _END_BYTES * self._ends_before(place)
         return self._data[at : at + _END_BYTES]
+
+    def author(self, place: int) -> bytes:
+        return self._authors_and_lifetimes[0][place]
+
+    def lifetime(self, place: int) -> int | None:
+        return self._authors_and_lifetimes[1].get(place)
+
+    @cached_property
+    def _authors_and_lifetimes(self) -> tuple[list[bytes], dict[int, int]]:
+        count, reader = len(self.kinds), Reader(self._data, self._offsets[-1])
+        if not reader.remaining:
+            return [UNKNOWN] * count, {}
+        author_count, lifetime_count = reader.unpack(_COUNTS)
+        distinct = [reader.buffer() or UNKNOWN for _ in range(author_count)]
+        numbers = reader.unpack(struct.Struct(f">{count}H")) if author_count > 1 else bytes(count)
+        return [distinct[number] for number in numbers], dict(reader.unpack(_LIFETIME) for _ in range(lifetime_count))
 
     def _ends_before(self, place: int) -> int:
         return self.kinds.count(CREATED, 0, place) + self.kinds.count(DELETED, 0, place)

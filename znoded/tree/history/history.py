@@ -85,11 +85,12 @@ class Deletion(NamedTuple):
 
 
 class PastNode(NamedTuple):
-    """A znode as it was: as getData answered then, and its ACL (None: the open one)."""
+    """A znode as it was: as getData answered then, and its ACL (None: the open one) and its entry in `Tree.kinds`."""
 
     path: bytes
     node: bytes
     acl: Acls | None
+    kind: int | None = None
 
 
 class RangeSlice(NamedTuple):
@@ -151,8 +152,12 @@ class History(HistorySearch):
         self._check(revision, self._tree.moves.oldest_revision(path))
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
-            return PastNode(path, live, self._tree.acls.get(path))
+            return self.present(path, live)
         return self._taken_back(path, revision, self.touches_of(path, revision))
+
+    def present(self, path: bytes, node: bytes) -> PastNode:
+        """A znode with the ACL and the kind that its path has now."""
+        return PastNode(path, node, self._tree.acls.get(path), self._tree.kinds.get(path))
 
     def _check(self, revision: int, oldest: int = 0) -> None:
         if revision < (oldest := max(oldest, self.oldest)):
@@ -182,10 +187,10 @@ class History(HistorySearch):
                     end = block.parent_end(child)
             if own is not None:
                 before = block.before(own)
-                return PastNode(path, with_end(before, end), block.acl(own)) if before else None
+                return PastNode(path, with_end(before, end), block.acl(own), block.lifetime(own)) if before else None
             if end and live is not None and self._is_itself_unchanged(live, revision):
                 break
-        return None if live is None else PastNode(path, with_end(live, end), self._tree.acls.get(path))
+        return None if live is None else self.present(path, with_end(live, end))
 
     # ---- ranges
 
@@ -268,7 +273,7 @@ class History(HistorySearch):
     def _resolve(self, path: bytes, revision: int, touches: list[Touch]) -> PastNode | None:
         live = self._tree.nodes.get(path)
         if live is not None and (not touches or self._is_unchanged(live, revision)):
-            return PastNode(path, live, self._tree.acls.get(path))
+            return self.present(path, live)
         first = touches[0]
         if first.how == ABSENT and first_revision(first.key) > revision:
             return None

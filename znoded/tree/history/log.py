@@ -144,7 +144,7 @@ class HistoryLog:
         """Take back the changes of `revision`, which are the last."""
         newest = self._newest
         while newest and newest[-1][0] == revision:
-            _, _, _, path, before, node, _, _ = newest.pop()
+            path, before, node = newest.pop()[3:6]
             self._newest_bytes -= len(path) + len(before) + len(node)
 
     def pack_ahead(self) -> None:

@@ -16,12 +16,13 @@ from znoded.tree import quota
 from znoded.tree.acl import Acls
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import RESERVED, remove_node
+from znoded.tree.history.authors import Cause, encode_author
 from znoded.tree.history.block import PARENT_END, ChangeKind, kept_acl
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import Session, close_session
+from znoded.tree.sessions import Session, end_session
 from znoded.tree.undo import Undo
 from znoded.tree.znode import (
     NO_OWNER,
@@ -61,6 +62,7 @@ def _unrehearsed(txn: Txn, change: Change) -> None: ...
 
 def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehearsed) -> tuple[int, bytes]:
     """Apply a txn at the tree's zxid. Returns the error and the record of the reply. Raises Mismatch."""
+    tree.author = encode_author(Cause.ZOOKEEPER, txn.session)
     if txn.op == Op.MULTI:
         return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, asked.detail, rehearse)
     (change,) = txn.changes
@@ -71,7 +73,7 @@ def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehear
         add_session(tree, txn.session, change.timeout_ms)
     elif type(change) is CloseSession:
         if txn.session in tree.sessions:
-            close_session(tree, tree.sessions[txn.session], b"", 0)
+            end_session(tree, tree.sessions[txn.session])
     else:
         return 0, _change(tree, txn, change, asked.op in _WITH_STAT)
     return 0, b""
@@ -159,7 +161,20 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     acl = put_acl(tree, path, create.acl)
     if create.op in (Op.CREATE_CONTAINER, Op.CREATE_TTL):
         tree.replace_kind(path, CONTAINER if create.op == Op.CREATE_CONTAINER else max(1, create.ttl_ms))
-    tree.history.add((txn.zxid, txn.time_ms, _CREATED, path, b"", node, acl, parent_node[PARENT_END]))
+    tree.history.add(
+        (
+            txn.zxid,
+            txn.time_ms,
+            _CREATED,
+            path,
+            b"",
+            node,
+            acl,
+            parent_node[PARENT_END],
+            tree.author,
+            tree.kinds.get(path),
+        )
+    )
     tree.events += ((_CREATED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
@@ -194,7 +209,9 @@ def _set_data(tree: Tree, txn: Txn, change: SetData) -> bytes:
         node = with_version(node, change.version)
     acl = tree.acls.get(path)
     tree.replace(path, node)
-    tree.history.add((txn.zxid, txn.time_ms, _DATA_CHANGED, path, before, node, acl, b""))
+    tree.history.add(
+        (txn.zxid, txn.time_ms, _DATA_CHANGED, path, before, node, acl, b"", tree.author, tree.kinds.get(path))
+    )
     tree.events.append((_DATA_CHANGED, path, acl))
     if tree.quotas:
         quota.count(tree, path, 0, len(node) - len(before))
@@ -209,7 +226,20 @@ def _set_acl(tree: Tree, txn: Txn, change: SetAcl) -> bytes:
     path, before = change.path, _existing(tree, change.path)
     node, acl_before = with_next_aversion(before), kept_acl(tree.acls.get(path))
     tree.replace(path, node)
-    tree.history.add((txn.zxid, txn.time_ms, ChangeKind.ACL_CHANGED, path, before, node, acl_before, b""))
+    tree.history.add(
+        (
+            txn.zxid,
+            txn.time_ms,
+            ChangeKind.ACL_CHANGED,
+            path,
+            before,
+            node,
+            acl_before,
+            b"",
+            tree.author,
+            tree.kinds.get(path),
+        )
+    )
     tree.history.acl_changed(txn.zxid)
     put_acl(tree, path, change.acl)
     return stat_of(node)
