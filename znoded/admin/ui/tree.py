@@ -34,7 +34,7 @@ class TreeViews:
     async def znode(self, call: Call) -> Answer:
         """Stat, ACL and value. The value is left out if `have` is its mzxid."""
         tree, viewer = self.reads.tree, call.viewer
-        path, node, stored_acl = self.reads.znode(path_of(call), viewer.identities)
+        path, node, stored_acl, _ = self.reads.znode(path_of(call), viewer.identities)
         acl = OPEN_ACL if stored_acl is None else stored_acl
         stat = parsed_stat(node)
         return {
