@@ -196,7 +196,7 @@ def try_every_route(deployment, kind):
         with closing(connection):
             for (prefix, path), method in product(dict.fromkeys(targets), (*METHODS, other_method)):
                 url = f"{prefix}{WILDCARDS.get(path, path)}"
-                status, body = ask(connection, headers, method, f"{url}?path=/a")
+                status, body = ask(connection, headers, method, f"{url}?path=/a&interval_ms=1")
                 case = kind, caller, method, url, status, body[:200]
                 code = json.loads(body)["code"] if status >= 400 and method != "HEAD" else ""
                 assert status < 500, case
@@ -227,7 +227,7 @@ def test_bad_parameters_and_bodies_are_refused_without_a_traceback(deployment):
         for route, value in product((*ROUTES, *CELLS_ROUTES), ("", "-1", "%ff%00", "9" * 600, "/a/../", "0x")):
             for query in "&".join(f"{name}={value}" for name in names), f"path=/a&after={value}&filter={value}":
                 url = route.path.replace("*", value or "%0a")
-                connection.request(route.method, f"{url}?{query}", b"\xff[" + value.encode(), headers)
+                connection.request(route.method, f"{url}?{query}&interval_ms=1", b"\xff[" + value.encode(), headers)
                 response = connection.getresponse()
                 assert response.status < 500, (url, query, response.read())
                 response.read()

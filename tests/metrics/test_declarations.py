@@ -14,7 +14,7 @@ from tests.server_process import ROOT
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, POOLED, SUM, Kind, monitor_values
 
-DECLARING = {"gauge", "counter", "durations"}
+DECLARING = {"gauge", "counter", "durations", "sizes"}
 
 
 class Declared(NamedTuple):

@@ -11,6 +11,7 @@ from prometheus_client.registry import Collector
 from znoded.access.operator import OperatorAccess
 from znoded.admin.alarms import AlarmRoutes
 from znoded.admin.changes import Changes
+from znoded.admin.load import LoadReports
 from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.status import LookAtReadiness, Status
@@ -59,6 +60,7 @@ ROUTES = (
     Route("GET", "/znode/children", Znodes.children, CLIENT, ALL),
     Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
     Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
+    Route("GET", "/load", LoadReports.report, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
     Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
     # The cluster
@@ -145,6 +147,7 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
             number,
             lambda command: front_end.backend.propose([command]),
         ),
+        LoadReports(reads, front_end.survey),
         Page(),
         ClusterView(words, reads.tree, front_end.sessions, lambda: front_end.backend.writable),
         TreeViews(reads),

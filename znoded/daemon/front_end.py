@@ -45,6 +45,7 @@ from znoded.server.leader_monitor import LeaderMonitor
 from znoded.server.leases import Leases
 from znoded.server.limiter import Limiter
 from znoded.server.listeners import Listeners
+from znoded.server.namespace_metrics import namespace_metrics
 from znoded.server.new_sessions import OpenSession
 from znoded.server.pipeline import Pipeline
 from znoded.server.read_coalescing import ReadCoalescer
@@ -60,6 +61,7 @@ from znoded.server.unread_output import UnreadOutput
 from znoded.status.clients import Clients
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.four_letter_words import Words
+from znoded.status.load import recording
 from znoded.status.server_status import ServerStatus
 from znoded.status.server_view import BackendView
 from znoded.status.stats import ServerStats
@@ -259,10 +261,12 @@ class FrontEnd(Generic[BackendT]):
         self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
         self._ticking.clock = reactor
+        self.survey.on(recording.TOPIC, state.load.recording.answer)
         self.clients = Clients(
             self.admission,
             self.stats,
             self.watches,
+            state.load.namespaces,
             [
                 partial(metrics.request_metrics, self.stats, self.watches),
                 partial(metrics.connection_metrics, self.admission, limiter.hits),
@@ -280,6 +284,7 @@ class FrontEnd(Generic[BackendT]):
             self._housekeeping.tree_monitor.metrics,
             partial(metrics.alarm_metrics, self.alarms),
             partial(feed_metrics, self.feed),
+            partial(namespace_metrics, self.state),
         ]
         return ServerStatus(self.state, self.availability, self.listeners, self.clients, backend, sources)
 

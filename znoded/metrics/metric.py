@@ -1,4 +1,4 @@
-"""The one type of all metrics, and the four functions that declare one.
+"""The one type of all metrics, and the functions that declare one.
 
 A metric called `x` is `znoded_x` in Prometheus (`znoded_x_total` if it is a counter). A server's metrics without labels
 are also `zk_x` in `mntr` and `x` in `/commands/monitor`. Each has a row in docs/metrics.md.
@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from urllib.parse import quote
 
 from znoded.metrics.histogram import Histogram
+from znoded.metrics.summary import Summary
 
 #: The percentiles that ZooKeeper's `mntr` reports for a latency.
 PERCENTILES = {"p50": 0.5, "p95": 0.95, "p99": 0.99, "p999": 0.999}
@@ -24,6 +26,7 @@ class Kind(Enum):
     GAUGE = "gauge"
     COUNTER = "counter"
     HISTOGRAM = "histogram"
+    SUMMARY = "summary"
     INFO = "info"
 
 
@@ -47,7 +50,7 @@ class Metric:
 
     kind: Kind
     name: str
-    value: int | float | str | Histogram
+    value: int | float | str | Histogram | Summary
     unit: str
     help: str
     workers: Workers
@@ -97,6 +100,11 @@ def durations(
     return Metric(Kind.HISTOGRAM, name, value, "seconds", help, workers, labels, zookeeper_name)
 
 
+def sizes(name: str, value: Summary, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
+    """A summary without quantiles. `mntr` also has its mean and its extremes."""
+    return Metric(Kind.SUMMARY, name, value, unit, help, workers, labels)
+
+
 def info(name: str, value: str) -> Metric:
     """A string. In Prometheus it is a label of `znoded_member_info`."""
     return Metric(Kind.INFO, name, value, "", "", PARENT, {})
@@ -115,9 +123,27 @@ def monitor_values(metrics: Iterable[Metric]) -> dict[str, int | float | str]:
             if metric.zookeeper_name:
                 values |= _summary_ms(metric.zookeeper_name, metric.value)
         elif metric.has_zookeeper_form:
-            name = "_".join((*metric.labels.values(), metric.name))
-            values[name] = round(metric.value, 4) if isinstance(metric.value, float) else metric.value
+            name = "_".join((*map(_as_one_word, metric.labels.values()), metric.name))
+            if isinstance(metric.value, Summary):
+                values |= _summary(name, metric.value)
+            else:
+                values[name] = round(metric.value, 4) if isinstance(metric.value, float) else metric.value
     return values
+
+
+def _as_one_word(text: str) -> str:
+    """Readers of `mntr` split its lines at white space, and a znode's name may have some."""
+    return "".join(each if each.isprintable() and each not in " %" else quote(each) for each in text)
+
+
+def _summary(name: str, summary: Summary) -> dict[str, int | float]:
+    return {
+        f"avg_{name}": round(summary.sum / summary.count, 4) if summary.count else 0.0,
+        f"min_{name}": summary.min,
+        f"max_{name}": summary.max,
+        f"cnt_{name}": summary.count,
+        f"sum_{name}": summary.sum,
+    }
 
 
 def _summary_ms(name: str, histogram: Histogram) -> dict[str, int | float]:

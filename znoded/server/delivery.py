@@ -8,6 +8,7 @@ goes out before that, if it is for a crowd.
 from __future__ import annotations
 
 import struct
+import time
 from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 
@@ -22,7 +23,7 @@ from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake
 from znoded.server.notifications import Bundle, bundles, readers
 from znoded.server.pipeline import Pipeline
-from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
+from znoded.server.replies import NOTIFICATION, REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
 from znoded.server.state import ServerState
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs
@@ -79,7 +80,9 @@ class Delivery:
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply commands that follow each other in the log, and send what comes of them."""
-        tree = self._state.tree
+        tree, load = self._state.tree, self._state.load
+        if (now_s := time.monotonic()) >= load.period_ends_s:
+            load.end_period(now_s)
         last_zxid = tree.base + first_index + len(commands) - 1 if tree.migration is None else -1
         for run, applied in runs(tree, first_index, commands, self._migration):
             self._deliver(run, applied, last_zxid)
@@ -103,10 +106,14 @@ class Delivery:
         pack = REPLY.pack
         lagging = self._flusher.lagging
         auditor = self.auditor
+        sampler = state.load.commands
         for command in commands:
             if lagging:
                 self._catch_up(command)
             session_id, attach, sequence, error, body = next(applied)
+            sampler.gap -= 1
+            if sampler.gap <= 0:
+                state.load.command(command, self._client_of(session_id, attach, error))
             if auditor is not None:
                 auditor.applied(command, error, body)
             if watchers:
@@ -145,6 +152,13 @@ class Delivery:
                     answer_waiting(connection)
                 except Exception:
                     self._flusher.failed(connection)
+
+    def _client_of(self, session_id: int, attach: int, error: int) -> ClientConnection | None:
+        """Who sent a command to this process, unless it is a repetition. The native API counts its own clients."""
+        live = self._state.sessions.get(session_id)
+        if live is None or live.attach != attach or error == SESSION_MOVED:
+            return None
+        return None if live.connection is None or live.connection.is_own else live.connection
 
     def _count_notifications(self, first_command: bytes) -> None:
         """Their delay begins at the time in the command, so it includes replication and this member's lag."""
@@ -186,6 +200,8 @@ class Delivery:
                 if len(told) >= SORTED_WATCHERS:
                     told.sort(key=attrgetter("accepted_ms"))
                 self._notified += len(told)
+                if state.load.recording.slices:
+                    state.load.events((path,), told)
         if ends_batch and len(told) >= CROWD_WATCHERS:
             others = ClientConnection.notify_idle(told, frame)
             state.stats.packets_sent += len(told) - len(others)
@@ -202,14 +218,16 @@ class Delivery:
     def _queue_bundle(self, bundle: Bundle) -> None:
         """`notify` takes the last piece, counts it as one packet and checks the output limit."""
         *pieces, last = bundle.pieces
-        size_bytes, packets = sum(map(len, pieces)), bundle.events - 1
+        size_bytes, packets = sum(map(len, pieces)), len(bundle.frames) - 1
         watchers = [watcher for watcher in bundle.watchers if not watcher.has_ended]
         for watcher in watchers:
             watcher.out += pieces
             watcher.out_bytes += size_bytes
             watcher.stats.packets_sent += packets
         self._state.stats.packets_sent += packets * len(watchers)
-        self._notified += bundle.events * len(watchers)
+        self._notified += len(bundle.frames) * len(watchers)
+        if self._state.load.recording.slices:
+            self._state.load.events(bundle.frames, watchers, NOTIFICATION.size)
         self._queue(last, watchers)
 
     def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:

@@ -26,10 +26,10 @@ _DIGITS_TO_FLAGS = bytes.maketrans(b"01", b"\0\1")
 
 
 class Bundle(NamedTuple):
-    """`pieces` hold the frames of so many events, in order, for each of `watchers`."""
+    """`pieces` hold the `frames` of some events, in order, for each of `watchers`."""
 
     pieces: list[bytes]
-    events: int
+    frames: list[bytes]
     watchers: list[ClientConnection]
 
 
@@ -91,4 +91,4 @@ def _bundles_of_block(tree: Tree, frames: list[bytes], audiences: dict[Hashable,
         chosen = list(compress(frames, f"{events:b}".encode().translate(_DIGITS_TO_FLAGS)[::-1]))
         # A joined copy for a few watchers would take more memory than their references to the frames.
         is_smaller = sum(map(len, chosen)) <= _POINTER_BYTES * len(chosen) * len(watchers)
-        yield Bundle([b"".join(chosen)] if is_smaller else chosen, len(chosen), watchers)
+        yield Bundle([b"".join(chosen)] if is_smaller else chosen, chosen, watchers)

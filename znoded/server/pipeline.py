@@ -127,6 +127,7 @@ class Pipeline:
         self._handshake = handshake
         self._tree = state.tree
         self._stats = state.stats
+        self._load = state.load
         self._other_reads = 0  # answered in this pass by `_answer`
         self._outstanding_limit = state.limits.outstanding_per_connection
         self._outstanding_bytes_limit = state.limits.outstanding_bytes_per_connection
@@ -134,7 +135,9 @@ class Pipeline:
         self._admit = admit
         self._is_guarded = is_guarded
         self._read_and_watch = answers.read_and_watch
-        self._senders = {op: self._sender_of(answer) for op, answer in answers.by_op.items()}
+        self._senders = {
+            op: self._sender_of(answer, None if op == PING else op) for op, answer in answers.by_op.items()
+        }
 
     def limit_frames(self, frame_bytes: int) -> None:
         """Take requests up to this size."""
@@ -161,6 +164,10 @@ class Pipeline:
         started = time.monotonic()
         heard_ms = int(started * 1000)
         self._leases.enforce()
+        load = self._load
+        if started >= load.period_ends_s:
+            load.end_period(started)
+        sampled = load.plain_reads.gap  # the next read to sample, as `answered` counts
         note_heard = self._state.sessions.heard.add
         takes_writes = self._backend.writable
         propose = self._backend.propose
@@ -306,6 +313,8 @@ class Pipeline:
                         if stat:
                             out.append(stat)
                         answered += 1
+                        if answered == sampled:
+                            sampled += load.plain_read(connection, op, path)
                         made_bytes += 4 + length
                         if made_bytes < UNCHECKED_REPLY_BYTES:
                             continue
@@ -334,6 +343,7 @@ class Pipeline:
                     is_late = clock() >= ends_s
                 if requests:
                     all_requests += requests
+                    sampled -= answered
                     connection.out_bytes += made_bytes
                     connection.last_op = op
                     connection.last_xid = xid
@@ -351,6 +361,7 @@ class Pipeline:
             except Exception:
                 log.failure("internal error while serving a client; closing its connection")
                 connection.abort()
+        load.plain_reads.gap = sampled
         if commands:
             propose(commands)
         self._stats.packets_received += all_requests
@@ -498,6 +509,8 @@ class Pipeline:
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
         send = self._senders.get(op)
+        if op in CHANGES and self._load.requests.is_due():
+            self._load.request(connection, op, record)
         if not connection.is_logged_in and op not in LOGINS:
             self._refuse_login(connection, xid, logins.what_is_required(self._state.config.auth))
         elif send is not None and not (op == SYNC and (connection.is_read_only or op in connection.writes)):
@@ -559,10 +572,15 @@ class Pipeline:
         else:
             send(connection, xid, record)
 
-    def _sender_of(self, answer: Answer) -> Send:
-        """Sends what `answer` makes of a request."""
+    def _sender_of(self, answer: Answer, op: int | None = None) -> Send:
+        """Sends what `answer` makes of a request. With its `op`, it counts as load."""
+        load, sampler = self._load, self._load.requests
 
         def send(connection: ClientConnection, xid: int, record: bytes) -> None:
+            if op is not None:
+                sampler.gap -= 1  # `is_due`, without the call: every read behind a write comes by
+                if sampler.gap <= 0:
+                    load.request(connection, op, record)
             try:
                 reply = answer(connection, record)
             except JuteError:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from random import Random
 
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
@@ -12,6 +13,7 @@ from znoded.net.wall_clock import wall_ms
 from znoded.server.admission import Admission, Occupancy
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions import SessionTracker
+from znoded.status.load.observer import Load
 from znoded.status.stats import ServerStats
 from znoded.tree.options import TreeOptions
 from znoded.tree.pulse import no_pulse
@@ -74,6 +76,7 @@ class ServerState:
         self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms())
         self.admission = Admission(config.limits, occupancy)
         self.stats = ServerStats()
+        self.load = Load(self.tree, time.monotonic, Random())
         self.complaints = ClientLog(self.monotonic_ms)
         #: How many connections the native API may have.
         self.api_connections = config.limits.api_connections

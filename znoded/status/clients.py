@@ -10,6 +10,7 @@ from twisted.internet.interfaces import ISSLTransport
 
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, counter, durations, gauge
+from znoded.status.load.namespaces import Namespaces
 from znoded.status.server_view import ConnectionsView, ConnectionView
 from znoded.status.stats import RequestStats, ServerStats
 from znoded.status.worker_report import (
@@ -33,11 +34,17 @@ class Clients:
     """
 
     def __init__(
-        self, connections: ConnectionsView, stats: ServerStats, watches: Watches[Any], sources: Sequence[MetricSource]
+        self,
+        connections: ConnectionsView,
+        stats: ServerStats,
+        watches: Watches[Any],
+        namespaces: Namespaces,
+        sources: Sequence[MetricSource],
     ) -> None:
         self._connections = connections
         self._stats = stats
         self._watches = watches
+        self._namespaces = namespaces
         self._sources = sources
         #: By the number of the worker.
         self.reports: dict[int, Report] = {}
@@ -104,6 +111,11 @@ class Clients:
 
     # ---- between a worker and its parent
 
+    def reported(self, number: int, report: Report) -> None:
+        """A worker's report has come."""
+        self.reports[number] = report._replace(namespaces={}, lists=None)
+        self._namespaces.add_reads(report.namespaces)
+
     def worker_ended(self, number: int) -> None:
         """What it had counted stays in the totals, which must never fall."""
         if (report := self.reports.pop(number, None)) is not None:
@@ -116,7 +128,7 @@ class Clients:
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
         counts = len(self._connections), self._watches.data_count, self._watches.children_count
-        return Report(*counts, stats, summed, self._lists(words) if words else None)
+        return Report(*counts, stats, summed, self._namespaces.take_reads(), self._lists(words) if words else None)
 
     def _lists(self, words: Collection[bytes]) -> Lists:
         rows = [] if CONNECTION_WORDS.isdisjoint(words) else list(map(self._row, self._connections))

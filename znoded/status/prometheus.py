@@ -12,6 +12,7 @@ from prometheus_client.utils import floatToGoString
 
 from znoded.metrics.histogram import BOUNDS_S, Histogram
 from znoded.metrics.metric import PARENT, Kind, Metric, MetricSource, gauge
+from znoded.metrics.summary import Summary
 from znoded.status.server_status import ServerStatus
 
 PREFIX = "znoded_"
@@ -49,7 +50,11 @@ def _help(metric: Metric) -> str:
     return f"{metric.help} ({metric.unit})" if metric.unit else metric.help
 
 
-def _add_samples(family: Family, labels: dict[str, str], value: float | Histogram) -> None:
+def _add_samples(family: Family, labels: dict[str, str], value: float | Histogram | Summary) -> None:
+    if isinstance(value, Summary):
+        family.add_sample(family.name + "_count", labels, value.count)
+        family.add_sample(family.name + "_sum", labels, value.sum)
+        return
     if not isinstance(value, Histogram):
         family.add_sample(family.name + ("_total" if family.type == Kind.COUNTER.value else ""), labels, value)
         return
@@ -91,8 +96,9 @@ class ZooKeeperCollector(Collector):
                     yield self._summary(metric.zookeeper_name, metric.help, metric.value)
             elif not isinstance(metric.value, str) and metric.has_zookeeper_form:
                 # The library adds `_total` to a counter's name, which ZooKeeper's dashboards would not find.
-                family = Family(metric.name, _help(metric), "gauge" if metric.kind is Kind.GAUGE else "unknown")
-                families.setdefault(metric.name, family).add_sample(metric.name, dict(metric.labels), metric.value)
+                kind = "unknown" if metric.kind is Kind.COUNTER else metric.kind.value
+                family = families.setdefault(metric.name, Family(metric.name, _help(metric), kind))
+                _add_samples(family, dict(metric.labels), metric.value)
         yield from families.values()
 
     def _summary(self, name: str, help_text: str, histogram: Histogram) -> Family:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from znoded.metrics.metric import Metric
+from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
 #: The words that need a row for each connection, for each watcher, and for each watch.
@@ -68,4 +69,6 @@ class Report(NamedTuple):
     stats: RequestStats
     #: Those that are declared as `SUM`.
     metrics: list[Metric]
+    #: The reads since the last report.
+    namespaces: dict[bytes, Usage]
     lists: Lists | None = None

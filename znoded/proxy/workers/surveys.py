@@ -45,7 +45,7 @@ class Surveys:
         self._begin()
 
     def answered(self, child: Child, answer: SurveyAnswer) -> None:
-        self._clients.reports[child.number] = answer.report._replace(lists=None)
+        self._clients.reported(child.number, answer.report)
         if answer.number == self._number and child in self._missing:
             self._lists += filter(None, [answer.report.lists])
             self.forget(child)

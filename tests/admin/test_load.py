@@ -1,0 +1,144 @@
+"""GET /load on a member in memory: what counts, and who may see it."""
+
+import json
+
+import pytest
+
+from tests.admin.harness import Admin, response
+from tests.jute.factory import acl, i4, multi, request, string, vector
+from tests.server.harness import OPEN_ACL, create, get_data, ping, set_data
+from tests.server.tenants import TenantHouse, identity
+from znoded.jute.ops import Op
+from znoded.status.cluster_survey import Reply
+
+SUPER = "super:pw"
+
+
+@pytest.fixture
+def house():
+    house = TenantHouse()
+    house.write(create(1, b"/a", b"12345"), create(2, b"/b"))
+    return house
+
+
+def begin(house, query="", user=SUPER):
+    """Returns a function that ends the interval, and gives the report."""
+    client = Admin.of(house).send(f"/load?interval_ms=1000&{query}", user=user)
+    house.settle()
+
+    def end():
+        house.settle()
+        house.pass_time(1)
+        answer = response(client)
+        assert answer.status == 200
+        return json.loads(answer.read())
+
+    return end
+
+
+def by_path(report, *measures):
+    return {row["path"]: tuple(row[each] for each in measures or ("reads", "writes")) for row in report["paths"]}
+
+
+def private(xid, path, user):
+    scheme, _, name = identity(user).encode().partition(b":")
+    return request(xid, Op.CREATE, string(path), string(b""), vector(acl(31, scheme, name)), i4(0))
+
+
+def test_every_request_counts_once_and_a_ping_does_not(house):
+    ann = house.user("ann")
+    ann.send(get_data(1, b"/a"), set_data(2, b"/a", b"12345"))  # before anybody looks
+    house.settle()
+    end = begin(house)
+    ann.send(get_data(1, b"/a"), ping(), set_data(2, b"/a", b"12345"), get_data(3, b"/a"), ping())
+    ann.send(set_data(4, b"/missing"), get_data(5, b"/missing"), *(create(6, b"/b/n-", flags=2) for _ in range(3)))
+    writes = (Op.SET_DATA, string(b"/b") + string(b"xy") + i4(-1)), (Op.CHECK, string(b"/a") + i4(-1))
+    creates = Op.CREATE, string(b"/b/m") + string(b"") + OPEN_ACL + i4(0)
+    ann.send(request(7, Op.MULTI, multi(*writes, creates)))
+    ann.send(
+        request(8, Op.MULTI_READ, multi((Op.GET_DATA, string(b"/b") + b"\0"), (Op.GET_CHILDREN, string(b"/b") + b"\0")))
+    )
+    report = end()
+    assert by_path(report) == {"/a": (3, 1), "/missing": (1, 1), "/b/n-*": (0, 3), "/b": (2, 1), "/b/m": (0, 1)}
+    assert by_path(report, "bytes")["/a"] == (2 * (2 + 68 + 5) + (2 + 5) + 2,)
+    named = {"session": hex(ann.session_id), "login": "digest:ann", "address": "127.0.0.1:50000"}
+    assert report["clients"] == [{**named, "process": report["processes"][0]["name"], **report["total"]}]
+    assert identity("ann").rpartition(":")[2] not in json.dumps(report)
+
+
+def test_refused_and_malformed_requests_count(house):
+    ann, end = house.user("ann"), begin(house)
+    ann.send(request(1, Op.MULTI, b"junk"), request(2, Op.SET_DATA, b"\xff"), get_data(3, b"no\nslash\xff"))
+    house.settle()
+    house.replica.writable = False
+    ann.send(set_data(4, b"/a"))
+    house.replica.writable = True
+    report = end()
+    assert by_path(report) == {"/a": (0, 1)}
+    assert (report["total"]["reads"], report["total"]["writes"], ann.is_closed) == (1, 3, False)
+
+
+def test_events_count_for_their_path_and_their_watcher(house):
+    watchers = [house.user(None) for _ in range(3)]
+    for watcher in watchers:
+        watcher.send(request(1, Op.ADD_WATCH, string(b"/"), i4(1)))
+    end = begin(house, "sort=events&limit=3")
+    sets = [(Op.SET_DATA, string(path) + string(b"") + i4(-1)) for path in (b"/a", b"/a", b"/b")]
+    house.write(set_data(1, b"/a"), request(2, Op.MULTI, multi(*sets)))
+    report = end()
+    assert list(by_path(report, "events").items()) == [("/a", (9,)), ("/b", (3,))]
+    assert {(row["session"], row["events"]) for row in report["clients"]} == {(hex(w.session_id), 4) for w in watchers}
+
+
+def test_a_flood_over_many_children_is_one_row(house):
+    ann, end = house.user("ann"), begin(house)
+    for batch in range(30):
+        ann.send(*(get_data(1, b"/a/k%d" % (batch * 1000 + number)) for number in range(1000)))
+        house.settle()
+    first = end()["paths"][0]
+    assert (first["path"], first["reads"]) == ("/a/*", pytest.approx(30_000, rel=0.15))
+
+
+def test_viewers_at_the_same_time_get_their_own_reports(house):
+    ends = begin(house, "path=/a"), begin(house, "depth=1")
+    house.write(set_data(1, b"/a"), create(2, b"/ab"), create(3, b"/b/c"))
+    assert by_path(ends[0]()) == {"/a": (0, 1)}
+    assert by_path(ends[1]()) == {"/a": (0, 1), "/ab": (0, 1), "/b": (0, 1)}
+
+
+def test_others_see_only_what_they_could_find_and_read(house):
+    house.write(private(1, b"/vault", "ann"), create(2, b"/vault/open"), create(3, b"/t"), create(4, b"/t/x"))
+    house.policy(roles={"reader": [identity("ann")]})
+    ann = house.user("ann")
+    ends = [begin(house, user=user) for user in ("", "ann:pw", SUPER)]
+    guesses = [begin(house, f"path={path}", "") for path in ("/vault/open", "/a/guess")]
+    paths = b"/a", b"/a/guess", b"/vault", b"/vault/open", b"/vault/gone/x", b"/t/x", b"/t/gone"
+    ann.send(*(get_data(1, path) for path in paths))
+    anybody, own, operator = (end() for end in ends)
+    assert (set(by_path(anybody)), anybody["hidden"]["reads"]) == ({"/a", "/a/*"}, 5)
+    assert [(row["login"], row["reads"]) for row in anybody["clients"]] == [(None, 2)]
+    assert set(by_path(own)) == {"/a", "/a/*", "/vault", "/vault/open", "/vault/*", "/t/x", "/t/*"}
+    assert (own["hidden"], own["clients"][0]["login"]) == (None, "digest:ann")
+    assert set(by_path(operator)) == {path.decode() for path in paths}
+    for end in guesses:
+        report = end()
+        assert not any((*report["total"].values(), report["paths"], report["clients"], report["processes"][0]["reads"]))
+
+
+def test_processes_without_a_usable_answer_are_named(house, monkeypatch):
+    good = {"seconds": 4, "clients": [[1, "::1", 5, ""]], "rows": [[0, "/a", 8, 0, 0, 0]]}
+    answers = good, None, [], {**good, "rows": [[0, "/a", float("nan"), 0, 0, 0]]}, {**good, "clients": []}
+
+    async def ask(_topic, _question):
+        return [*(Reply("proxy", None, answer) for answer in answers), Reply("member 2", 2, error="is not connected")]
+
+    monkeypatch.setattr(house.member.survey, "ask", ask)
+    report = begin(house)()
+    assert [bool(each["error"]) for each in report["processes"]] == [False] + [True] * 5
+    assert (by_path(report), report["clients"][0]["address"]) == ({"/a": (2, 0)}, "[::1]:5")
+
+
+@pytest.mark.parametrize("query", ["sort=size", "interval_ms=31000", "limit=0", "path=a", "path=/" + "x" * 600])
+def test_bad_parameters_are_named(house, query):
+    status, answer = Admin.of(house).json(f"/load?{query}")
+    assert (status, query.partition("=")[0] in answer["error"]) == (400, True)

@@ -1,0 +1,164 @@
+"""Looks at the sampled requests and events of one process, for the metrics and for whoever runs `znoded top`.
+
+Reads are observed when they are answered. Writes are observed when they are applied: in the metrics by every process,
+as in ZooKeeper, and in the recording only by the one that has the client.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Any
+
+from znoded.jute.op_traits import Trait, ops_with
+from znoded.jute.ops import CreateFlags, EventType, Op
+from znoded.jute.primitives import INT, JuteError
+from znoded.status.load.namespaces import Namespaces
+from znoded.status.load.recording import Client, Recording
+from znoded.status.load.sampler import PERIOD_S, Sampler
+from znoded.tree.commands import HEAD
+from znoded.tree.reads import EXISTS, GET_DATA, reads_in
+from znoded.tree.request_fields import CHECK, SET_DATA, create_fields, multi_ops, path_and_version
+from znoded.tree.tree import Event, Tree
+from znoded.tree.znode import STAT_BYTES, data_bytes_of
+
+_WRITES = ops_with(Trait.WRITE)
+_CREATES = ops_with(Trait.CREATE)
+#: The reads that ZooKeeper's metric counts.
+_PATH_READS = ops_with(Trait.PATH_READ)
+_CHILD_READS = _PATH_READS - {EXISTS, GET_DATA}
+#: Their records begin with a path.
+_WITH_PATH = ops_with(Trait.TENANT_PATH) | {Op.SYNC, Op.CHECK_WATCHES, Op.REMOVE_WATCHES}
+_CHILDREN_CHANGED, _DELETED = int(EventType.NODE_CHILDREN_CHANGED), int(EventType.NODE_DELETED)
+#: What a sequential create appends to its path, as far as it matters here.
+SEQUENCE = b"0" * 10
+_SEQUENTIAL_FLAGS = frozenset(int(flags) for name, flags in CreateFlags.__members__.items() if "SEQUENTIAL" in name)
+
+#: An operation of a write: whether it only checks, its path and the length of its value.
+Operation = tuple[bool, bytes, int]
+
+
+class Load:
+    """Each kind of item has its own sampler, so that a flood of reads leaves the few writes beside it exact."""
+
+    def __init__(self, tree: Tree, clock: Callable[[], float], random: Random) -> None:
+        self._tree = tree
+        self._clock = clock
+        #: The reads that the pipeline answers in its loop; its other requests, and the API's; commands; events.
+        self.plain_reads, self.requests, self.commands, self._events = (Sampler(random) for _ in range(4))
+        self.namespaces = Namespaces(lambda: tree.nodes)
+        self.recording = Recording(clock, random)
+        #: Whoever counts a sampler down calls `end_period` first, once this time has come.
+        self.period_ends_s = clock() + PERIOD_S
+
+    def end_period(self, now_s: float) -> None:
+        """There is no timer: without requests there is nothing to do."""
+        elapsed_s = now_s - self.period_ends_s + PERIOD_S
+        self.period_ends_s = now_s + PERIOD_S
+        for sampler in (self.plain_reads, self.requests, self.commands, self._events):
+            sampler.end_period(elapsed_s)
+        self.namespaces.end_period(elapsed_s)
+        self.recording.end_period(now_s)
+
+    def api_weight(self) -> int:
+        """Pass one call of the native API: its weight, or 0 if it is not sampled."""
+        if (now_s := self._clock()) >= self.period_ends_s:
+            self.end_period(now_s)
+        return self.requests.take() if self.requests.is_due() else 0
+
+    # ---- reads
+
+    def plain_read(self, client: Client, op: int, path: bytes) -> int:
+        """The read at which `plain_reads` is due. Returns the next gap."""
+        self.read(client, op, path, self.plain_reads.take())
+        return self.plain_reads.gap
+
+    def request(self, client: Client, op: int, record: bytes) -> None:
+        """The request at which `requests` is due. If it is a write, it does not take the way of one through the log."""
+        if op in _WRITES or op == Op.RECONFIG:
+            self.writes(client, _operations(op, record), self.requests.take())
+            return
+        reads, weight = self.requests.parts_of(_reads(op, record), self.requests.take())
+        for each, path in reads:
+            self.read(client, each, path or b"", weight)
+
+    def read(self, client: Client, op: int, path: bytes, weight: int) -> None:
+        """Its size is ZooKeeper's: the path, the Stat, and the value or the children's names."""
+        tree, size_bytes = self._tree, len(path)
+        node = tree.nodes.get(path) if op in _PATH_READS else None
+        if node is not None and tree.may_read(path, tree.acls.get(path), client.identities):
+            size_bytes += STAT_BYTES
+            if op == GET_DATA:
+                size_bytes += data_bytes_of(node)
+            elif op in _CHILD_READS:
+                size_bytes += tree.children_bytes.get(path, 0)
+            if usage := self.namespaces.of(path):
+                usage.reads.observe(size_bytes, weight)
+        if self.recording.slices:
+            self.recording.add(client, path, (weight, 0, size_bytes * weight, 0))
+
+    # ---- writes
+
+    def command(self, command: bytes, client: Client | None) -> None:
+        """The command at which `commands` is due, while the tree has its events. `client` sent it to this process."""
+        nodes, commands = self._tree.nodes, self.commands
+        weight = commands.take()
+        if client is not None and self.recording.slices:
+            *_, op, identities_bytes = HEAD.unpack_from(command)
+            if op in _WRITES:
+                self.writes(client, _operations(op, command[HEAD.size + identities_bytes :]), weight)
+        changes: Sequence[Event] = [each for each in self._tree.events if each[0] != _CHILDREN_CHANGED]
+        changes, weight = commands.parts_of(changes, weight)
+        for event_type, path, _ in changes:
+            if usage := self.namespaces.of(path):
+                node = None if event_type == _DELETED else nodes.get(path)
+                usage.writes.observe(len(path) + (data_bytes_of(node) if node else 0), weight)
+
+    def writes(self, client: Client, operations: Sequence[Operation], weight: int) -> None:
+        """Whether they succeed or not."""
+        if self.recording.slices:
+            operations, weight = self.commands.parts_of(operations, weight)
+            for is_check, path, value_bytes in operations:
+                reads, writes = (weight, 0) if is_check else (0, weight)
+                self.recording.add(client, path, (reads, writes, (len(path) + value_bytes) * weight, 0))
+
+    # ---- watch events
+
+    def events(self, paths: Sequence[bytes], watchers: Sequence[Client], header_bytes: int = 0) -> None:
+        """Each watcher gets an event for each path, which may follow a header. Only while the recording has slices."""
+        for index, weight in self._events.among(len(paths) * len(watchers)):
+            path = paths[index % len(paths)][header_bytes:]
+            self.recording.add(watchers[index // len(paths)], path, (0, 0, len(path) * weight, weight))
+
+
+def _reads(op: int, record: bytes) -> Sequence[tuple[int, bytes | None]]:
+    """The op and the path of each read in a request. One that is malformed counts as one read without a path."""
+    if op == Op.MULTI_READ:
+        try:
+            return reads_in(record) or [(op, None)]
+        except JuteError:
+            return [(op, None)]
+    return [(op, record[INT.size : INT.size + int.from_bytes(record[: INT.size])] if op in _WITH_PATH else None)]
+
+
+def _operations(op: int, record: bytes) -> list[Operation]:
+    """One that is malformed counts as one write without a path."""
+    try:
+        if op == Op.MULTI:
+            return [_operation(each, fields, record) for each, fields in multi_ops(record, 0)] or [(False, b"", 0)]
+        if op in _CREATES:
+            return [_operation(op, create_fields(record, 0), record)]
+        if op in _WITH_PATH:
+            return [_operation(op, (path_and_version(record, 0)[0], 0), record)]
+    except JuteError:
+        pass
+    return [(False, b"", len(record))]
+
+
+def _operation(op: int, fields: Sequence[Any], record: bytes) -> Operation:
+    """`fields` are those of `multi_ops`."""
+    path = fields[0] or b""
+    if op in _CREATES:
+        return False, path + SEQUENCE if fields[3] in _SEQUENTIAL_FLAGS else path, len(fields[1]) - INT.size
+    value_bytes = path_and_version(record, fields[1])[1] if op == SET_DATA else 0
+    return op == CHECK, path, min(max(0, value_bytes), len(record))

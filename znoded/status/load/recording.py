@@ -1,0 +1,144 @@
+"""What one process has served, by client and path. It records only while somebody looks, once for all who do.
+
+A viewer asks all processes twice: to set a mark, and later for what they have recorded since that mark.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable
+from random import Random
+from typing import Any, NamedTuple, Protocol
+
+from znoded.status.cluster_survey import ANSWER_BYTES
+from znoded.status.load.rows import Counts, Key, add_to, thinned
+from znoded.tree.acl import Identities, shown_user
+from znoded.tree.paths import parent_of
+
+TOPIC = "load"
+MAX_INTERVAL_S = 30
+#: How long a mark lasts beyond its interval, for a question that is late.
+GRACE_S = 10
+MAX_MARKS = 512
+#: Marks that are closer together than this are the same.
+MIN_SLICE_S = 0.05
+ROWS_PER_S = 1000
+ANSWER_ROWS = 800
+#: Of a longer path only the beginning is kept.
+PATH_BYTES = 512
+LOGIN_CHARACTERS = 200
+#: Stands for any name in a path.
+ANY = b"*"
+
+
+class Client(Protocol):
+    """Who sent a request, or is sent an event."""
+
+    @property
+    def session_id(self) -> int: ...
+
+    @property
+    def host(self) -> str: ...
+
+    @property
+    def port(self) -> int: ...
+
+    @property
+    def identities(self) -> Identities: ...
+
+
+class _Slice(NamedTuple):
+    start_s: float
+    rows: dict[Key, Counts]
+
+
+class Recording:
+    """Its memory is bounded by `ROWS_PER_S` for the longest interval."""
+
+    def __init__(self, clock: Callable[[], float], random: Random) -> None:
+        self._clock = clock
+        self._random = random
+        #: Empty while nobody looks. The last one is being filled.
+        self.slices: deque[_Slice] = deque()
+        #: When each was set, and when it expires.
+        self._marks: dict[str, tuple[float, float]] = {}
+
+    def add(self, client: Client, path: bytes, counts: Counts) -> None:
+        """Only while there are `slices`. The path is empty for a request without one."""
+        if len(path) > PATH_BYTES:
+            path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
+        who = client.session_id, client.host, client.port, client.identities
+        add_to(self.slices[-1].rows, (who, path), counts)
+
+    def end_period(self, now_s: float) -> None:
+        """Forget what no viewer can ask for any more."""
+        if not self.slices:
+            return
+        self._marks = {name: times for name, times in self._marks.items() if times[1] > now_s}
+        if not self._marks:
+            self.slices.clear()
+            return
+        self._cut(now_s)
+        oldest_s = min(set_s for set_s, _ in self._marks.values())
+        while self.slices[0].start_s < oldest_s:
+            self.slices.popleft()
+
+    def _cut(self, now_s: float) -> None:
+        if self.slices:
+            start_s, rows = self.slices[-1]
+            if now_s - start_s < MIN_SLICE_S:
+                return
+            self.slices[-1] = _Slice(start_s, thinned(rows, int(min(now_s - start_s, 1) * ROWS_PER_S), self._random))
+        self.slices.append(_Slice(now_s, {}))
+
+    def answer(self, question: Any) -> Any:
+        """`{"mark", "interval_s"}` sets a mark. `{"since", "path"}` gives the rows at and below a path since a mark."""
+        now_s = self._clock()
+        if "mark" in question:
+            return self._mark(str(question["mark"])[:64], min(MAX_INTERVAL_S, float(question["interval_s"])), now_s)
+        if question["since"] not in self._marks:
+            return None
+        since_s, _ = self._marks[question["since"]]
+        top = str(question["path"]).encode().rstrip(b"/")
+        below = top + b"/"
+        rows: dict[Key, Counts] = {}
+        for start_s, part in self.slices:
+            if start_s >= since_s:
+                for key, counts in part.items():
+                    if not top or key[1] == top or key[1].startswith(below):
+                        add_to(rows, key, counts)
+        limit = ANSWER_ROWS
+        while True:
+            answer = {"seconds": now_s - since_s, **_encoded(thinned(rows, limit, self._random))}
+            if (size_bytes := len(json.dumps(answer))) <= ANSWER_BYTES:
+                return answer
+            limit = max(1, int(len(answer["rows"]) * 0.9 * ANSWER_BYTES / size_bytes))
+
+    def _mark(self, name: str, interval_s: float, now_s: float) -> None:
+        self.end_period(now_s)
+        self._cut(now_s)
+        if len(self._marks) >= MAX_MARKS:
+            del self._marks[next(iter(self._marks))]
+        self._marks.setdefault(name, (self.slices[-1].start_s, now_s + interval_s + GRACE_S))
+
+
+def login_of(identities: Identities) -> str:
+    """The users that a client has proved to be, without any hash. Empty if it has not logged in."""
+    names = [
+        b":".join(filter(None, (scheme, shown_user(name) if scheme == b"digest" else name)))
+        for scheme, name in identities
+        if scheme != b"ip"
+    ]
+    return b", ".join(names).decode(errors="replace")[:LOGIN_CHARACTERS]
+
+
+def _encoded(rows: dict[Key, Counts]) -> dict[str, Any]:
+    """A row is the index of its client, its path, and the counts."""
+    indexes: dict[Any, int] = {}
+    encoded = [
+        [indexes.setdefault(who, len(indexes)), path.decode(errors="replace"), *(round(each, 2) for each in counts)]
+        for (who, path), counts in rows.items()
+    ]
+    clients = [[session_id, host, port, login_of(identities)] for session_id, host, port, identities in indexes]
+    return {"clients": clients, "rows": encoded}
