@@ -25,6 +25,7 @@ SUBCOMMANDS = {
     "check-config": "znoded.cli.check_config:check_config",
     "create": "znoded.cli.writing:create",
     "drill": "znoded.cli.drill:drill",
+    "du": "znoded.cli.du:du",
     "dump": "znoded.cli.dump:dump",
     "expire-session": "znoded.cli.sessions:expire_session",
     "export": "znoded.cli.export:export",

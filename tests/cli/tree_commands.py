@@ -51,8 +51,29 @@ class TreeCommands:
         assert znoded.ok("tree", "--depth", 1) == "/\n/n\n"
         assert "/a\\nb" in znoded.fails("create", "/a\nb")
 
+    def test_du(self, znoded, client):
+        client.create("/d/big/a\u202eb", bytes(2048), makepath=True)
+        for name in "x", "y", "z":
+            client.create(f"/d/many/{name}", b"1", ephemeral=True, makepath=True)
+        client.create("/d/secret", b"12345", acl=ONLY_ANN)
+        assert (
+            znoded.ok("du", "/d", *ANN) == "2\t2048\t0\t/d/big\n1\t5\t0\t/d/secret\n4\t3\t3\t/d/many\n8\t2056\t3\t/d\n"
+        )
+        assert znoded.ok("du", "/d/big", terminal=True).splitlines() == [
+            "ZNODES  BYTES    EPHEMERALS  PATH",
+            "1       2.0 KiB  0           /d/big/a\\u202eb",
+            "2       2.0 KiB  0           /d/big  (total)",
+        ]
+        found = znoded.json("du", "--depth", 2, "--sort", "znodes", "-n", 2, *ANN)
+        assert ([row["path"] for row in found["children"]], found["omitted"]) == (["/d", "/d/many"], 2)
+        client.create("/d/secret/inner", b"1")
+        done = znoded("du", "/d")
+        assert (done.status, done.out.splitlines()[-1]) == (1, "7\t2051\t3\t/d")
+        assert (done.err.startswith("/d/secret: permission denied"), done.err.count("\n")) == (True, 1)
+        assert "permission denied" in znoded.fails("du", "/d/secret")
+
     def test_errors_are_one_line(self, znoded):
-        for command in "ls", "tree", "get", "stat", "rm", "acl", "locks", "dump":
+        for command in "ls", "tree", "get", "stat", "rm", "acl", "locks", "dump", "du":
             assert znoded.fails(command, "/absent") == "/absent: no such znode\n"
         assert "--parents" in znoded.fails("create", "/a/b")
         assert znoded.ok("create", "-ps", "/q/") == "/q/0000000000\n"

@@ -87,7 +87,7 @@ def test_the_client_commands_work(tmp_path):
         commands = [
             ["create", "/a", "one", *hosts],
             ["set", "/a", "two", *hosts],
-            *([name, "/a", *hosts] for name in ("ls", "stat", "tree", "locks")),
+            *([name, "/a", *hosts] for name in ("ls", "stat", "tree", "locks", "du")),
             ["dump", "/a", "--output", tmp_path / "dump", *hosts],
             ["rm", "/a", *hosts],
             ["load", "/a", tmp_path / "dump", *hosts],

@@ -1,0 +1,105 @@
+"""Sums up a walk over a subtree for `znoded du`, whether a server or a client does the walk."""
+
+from __future__ import annotations
+
+from typing import Any
+
+#: What rows can be sorted by. Ties are decided by the other two, and then by the path.
+ORDERS = ("bytes", "znodes", "ephemerals")
+ROWS_MOST = 10_000
+DEPTH_MOST = 1_000
+#: So many unreadable znodes are named; the others are only counted.
+DENIED_MOST = 1_000
+#: Each list of a report ends when its paths are this long together.
+PATHS_BYTES_MOST = 2 * 1024 * 1024
+
+#: The negated sums in the order of the sort, and the path.
+_Row = tuple[int, int, int, bytes]
+
+
+class Sizes:
+    """The total of `root`, and the `limit` largest subtrees down to `depth` levels below it. It keeps no others.
+
+    Bytes are those of values, as quotas count them. No subtree is larger than its parent, so a row's parent has a row.
+    """
+
+    def __init__(self, root: bytes, depth: int, limit: int, order: str) -> None:
+        self._depth = depth
+        self._limit = limit
+        self._order = (order, *(each for each in ORDERS if each != order))
+        self._places = [ORDERS.index(each) for each in self._order]
+        #: From the root down, the subtrees that the walk is in: their sums as in `ORDERS`, and their paths.
+        self._open: list[tuple[list[int], bytes]] = [([0, 0, 0], root)]
+        self._rows: list[_Row] = []
+        self._cutoff: _Row = (1, 0, 0, b"")  # only what sorts before this can be among the largest
+        self._row_count = 0
+        self._denied: list[bytes] = []
+        self._denied_count = 0
+        self.znode_count = 0
+
+    def add(self, level: int, path: bytes, size_bytes: int, is_ephemeral: bool) -> None:
+        """Count a znode `level` levels below the root. All that is below it has to come next."""
+        self.znode_count += 1
+        if 0 < level <= self._depth:
+            self._close_to(level)
+            self._open.append(([size_bytes, 1, int(is_ephemeral)], path))
+        else:
+            sums = self._open[-1][0]
+            sums[0] += size_bytes
+            sums[1] += 1
+            sums[2] += is_ephemeral
+
+    def deny(self, path: bytes) -> None:
+        """A znode could not be read, so neither it nor anything below it is counted."""
+        self._denied_count += 1
+        if len(self._denied) < DENIED_MOST:
+            self._denied.append(path)
+
+    def _close_to(self, level: int) -> None:
+        first, second, third = self._places
+        while len(self._open) > level:
+            sums, path = self._open.pop()
+            above = self._open[-1][0]
+            above[0] += sums[0]
+            above[1] += sums[1]
+            above[2] += sums[2]
+            self._row_count += 1
+            if (row := (-sums[first], -sums[second], -sums[third], path)) < self._cutoff:
+                self._rows.append(row)
+                if len(self._rows) == 2 * self._limit:
+                    self._keep_largest()
+                    self._cutoff = self._rows[-1]
+
+    def _keep_largest(self) -> None:
+        self._rows.sort()
+        del self._rows[self._limit :]
+
+    def report(self) -> dict[str, Any]:
+        """At the end of the walk: the total, and `children`, largest first. `omitted` rows count in the total."""
+        self._close_to(1)
+        self._keep_largest()
+        (size_bytes, znodes, ephemerals), root = self._open[0]
+        first, second, third = self._order
+        children = [
+            {"path": path, first: -row[0], second: -row[1], third: -row[2]}
+            for path, row in zip(_texts([row[3] for row in self._rows]), self._rows, strict=False)
+        ]
+        return {
+            "path": root.decode(errors="replace"),
+            "znodes": znodes,
+            "bytes": size_bytes,
+            "ephemerals": ephemerals,
+            "children": children,
+            "omitted": self._row_count - len(children),
+            "denied": _texts(sorted(self._denied)),
+            "denied_count": self._denied_count,
+        }
+
+
+def _texts(paths: list[bytes]) -> list[str]:
+    texts, left_bytes = [], PATHS_BYTES_MOST
+    for path in paths:
+        if (left_bytes := left_bytes - len(path)) < 0:
+            break
+        texts.append(path.decode(errors="replace"))
+    return texts
