@@ -95,7 +95,7 @@ class Api(Resource):
         answering: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, asked, identities))
         if answering.called:
             return
-        self._site.answering[answering] = None
+        self._site.answering[answering] = request.channel if operation in WAITS else None
         answering.addCallback(lambda _none: self._site.answering.pop(answering))
         if operation in WAITS:
             request.interrupt = answering.cancel

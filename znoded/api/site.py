@@ -44,7 +44,8 @@ class ApiSite(LimitedSite):
         self.reservations = Reservations()
         #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
         self.requests: Counter[tuple[str, str]] = Counter()
-        self.answering: dict[Deferred[Any], None] = {}
+        #: The requests under way, with the connection of each that waits for a lock or an election.
+        self.answering: dict[Deferred[Any], ApiChannel | None] = {}
         self.locks = Locks(self.backend)
         self.api = Api(self)
         super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
@@ -76,6 +77,10 @@ class ApiSite(LimitedSite):
             answering.cancel()
         await self.backend.waiting.idle(STOP_PATIENCE_S)
         self.backend.stop()
+
+    def movable(self) -> list[ApiChannel]:
+        """The connections that would lose no place in a queue if they were drained."""
+        return list(self.open_channels.difference(self.answering.values()))
 
     def enter(self, channel: ApiChannel) -> bool:
         """Count a connection in, if there is room for it."""

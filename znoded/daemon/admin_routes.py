@@ -32,6 +32,7 @@ from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
 from znoded.member.leader_routes import Leader
 from znoded.member.membership_routes import Members
+from znoded.member.rebalance_routes import Rebalance
 from znoded.member.rollout import RolloutReadiness
 from znoded.migrate.in_place.routes import InPlace
 from znoded.migrate.routes import STEPS as MIGRATION_STEPS
@@ -67,6 +68,8 @@ ROUTES = (
     Route("GET", "/members", Members.show, STATUS, CLUSTER_MEMBER),
     Route("POST", "/members", Members.change, OPERATOR, CLUSTER_MEMBER),
     Route("POST", "/leader/transfer", Leader.transfer, OPERATOR, SERVER),
+    Route("POST", "/rebalance/count", Rebalance.count, OPERATOR, SERVER, is_quiet=True),
+    Route("POST", "/rebalance/move", Rebalance.move, OPERATOR, SERVER),
     Route("GET", "/alarms", AlarmRoutes.show, STATUS, ALL),
     Route("POST", "/alarms/clear", AlarmRoutes.clear, OPERATOR, SERVER),
     Route("POST", "/backup", Backup.copy, CLIENT, SERVER),

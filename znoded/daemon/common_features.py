@@ -99,6 +99,7 @@ def native_api(front_end: FrontEnd[Any]) -> tuple[Feature, Callable[[], list[Dra
         if site:
             site.abort_connections()
 
+    front_end.shedding.api = lambda: site
     listener = port(listen)
     feature = Feature(listener.start, stop, listener.drain, disconnect, metrics=[lambda: api_metrics(site)])
     return feature, lambda: list(site.open_channels) if site else []

@@ -35,7 +35,7 @@ from znoded.server.backend import Backend
 from znoded.server.connection import NEW, ClientConnection, Received
 from znoded.server.connections import Connections
 from znoded.server.delivery import Delivery
-from znoded.server.drain import Drain, Drainable
+from znoded.server.drain import Drainable, drain_before_stop
 from znoded.server.expiry import SessionExpiry
 from znoded.server.expiry_log import ExpiryLog
 from znoded.server.flusher import Flusher
@@ -54,12 +54,13 @@ from znoded.server.receipts import Receipts
 from znoded.server.request_queue import RequestQueue
 from znoded.server.resumes import Resumes
 from znoded.server.session_reports import report_interval_ms
+from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.server.unconnected import UnconnectedSessions
 from znoded.server.unread_output import UnreadOutput
 from znoded.status.clients import Clients
-from znoded.status.cluster_survey import ClusterSurvey
+from znoded.status.cluster_survey import ClusterSurvey, Neighbour
 from znoded.status.four_letter_words import Words
 from znoded.status.load import recording
 from znoded.status.server_status import ServerStatus
@@ -91,6 +92,9 @@ class Role:
     #: Called with each report to the leader.
     tick: Callable[[], None]
     log_start: Callable[[], None]
+    #: For surveys: what it is called, and the other members or the upstream.
+    name: Callable[[], str]
+    above: Callable[[], list[Neighbour]]
     #: At a member: whether its log has entries that are not applied yet.
     has_unapplied: Callable[[], bool] = lambda: False
     #: At a member: what to add to a timeout that waits for a commit.
@@ -149,7 +153,13 @@ class FrontEnd(Generic[BackendT]):
         self.admission, self.stats = state.admission, state.stats
         #: Called after each batch of commands, when its replies are sent.
         self.applied: Subscribers[[]] = Subscribers()
-        self.survey = ClusterSurvey(None if config.is_proxy else config.member)
+        self.survey = ClusterSurvey(
+            reactor,
+            role.name,
+            None if config.is_proxy else config.member,
+            lambda: [*role.above(), *self.feed.neighbours()],
+        )
+        self.shedding = Shedding(state, availability, backend, reactor, self.survey)
         self.tenancy = Tenancy(
             state,
             availability,
@@ -176,6 +186,7 @@ class FrontEnd(Generic[BackendT]):
             role.open_session,
             role.confirm_reports,
             self.tenancy.reported,
+            self.survey,
             hosting.publish_index,
         )
         #: Where reads wait that another member could know better; None where there is no other member.
@@ -368,7 +379,7 @@ class FrontEnd(Generic[BackendT]):
             clients += (connection for connection in each.admission if not connection.is_own)
         if others:
             clients.sort(key=lambda connection: connection.accepted_ms)
-        return Drain(self.reactor, [*clients, *api_connections], self.config.client.drain_ms).done
+        return drain_before_stop(self.reactor, [*clients, *api_connections], self.config.client.drain_ms)
 
     @inlineCallbacks
     def stop(self) -> Any:

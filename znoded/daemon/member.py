@@ -41,10 +41,12 @@ from znoded.member.membership import membership_command, told_members
 from znoded.member.membership_routes import Members
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.planner import ReconfigPlanner
+from znoded.member.rebalance_routes import Rebalance
 from znoded.member.replication import make_replica
 from znoded.member.rollout import RolloutReadiness, survey
 from znoded.member.start_marker import StartMarker
 from znoded.member.status import ReplicaStatus
+from znoded.member.survey_links import member_neighbour, other_members
 from znoded.member.tree_machine import TreeMachine
 from znoded.member.volume_watch import VolumeWatch
 from znoded.member.voter_memory import VoterMemory
@@ -116,6 +118,8 @@ def assemble_member(
         words=lambda: words,
         tick=tick,
         log_start=partial(_log_start, state),
+        name=lambda: f"member {config.member}",
+        above=partial(other_members, replica),
         has_unapplied=lambda: replica.has_unapplied,
         disk_slack_ms=lambda: replica.disk_slack_ms,
     )
@@ -148,6 +152,10 @@ def assemble_member(
     replica.bus.on(FrameKind.TELL, heard.reported)
     replica.bus.on(FrameKind.USAGE, front_end.feed.usage_from_above)
     replica.bus.on(FrameKind.PROXIES, lambda raft_id, report: cluster_proxies.reported(raft_id, report, now_ms()))
+    replica.bus.on(
+        FrameKind.SURVEY,
+        lambda raft_id, message: front_end.survey.received(member_neighbour(replica, raft_id), message),
+    )
     words: Words = hosting.make_words(front_end, front_end.make_status(replica_status))
     return front_end
 
@@ -182,6 +190,7 @@ def member_features(
         *workers.around([member], member.start, api_connections),
         Feature(voter_memory.start, voter_memory.stop),
         Feature(start=access.create_token, routes=[Leader(reads_of(member), replica), moves]),
+        Feature(routes=[Rebalance(reads_of(member), member.survey)]),
         _migration(member),
         _backups(member),
         _membership(member, zoo_cfg),

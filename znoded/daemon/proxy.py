@@ -120,6 +120,8 @@ def assemble_proxy(
         words=lambda: words,
         tick=tick,
         log_start=lambda: _log_start(state, identity.name, upstream.cluster_id),
+        name=lambda: f"proxy {identity.name}",
+        above=lambda: [upstream.neighbour()],
     )
     front_end: FrontEnd[Upstream] = FrontEnd(state, availability, upstream, reactor, role, hosting)
     identity: ProxyIdentity = ProxyIdentity(

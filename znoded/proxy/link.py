@@ -75,6 +75,11 @@ class Link(PeerConnection):
         self._why = ""
         self._framed_bytes = self._looked_bytes = 0
 
+    @property
+    def level(self) -> int:
+        """The feature level that the upstream supports, once the handshake is done."""
+        return self._handshake.versions.supported
+
     def is_receiving_frame(self) -> bool:
         """Whether more bytes of an unfinished frame have arrived since the last call."""
         before, self._looked_bytes = self._looked_bytes, self.received_bytes

@@ -28,6 +28,7 @@ from znoded.proxy.proposals import Proposals
 from znoded.proxy.reads import Reads, Then
 from znoded.proxy.report_link import ReportLink, either
 from znoded.proxy.search import SPARE_S, Search
+from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.zab_raft.replica.waiters import Waiters
 
 log = Logger()
@@ -249,6 +250,17 @@ class Upstream:
     def tell_members(self, payload: bytes) -> None:
         self._send(wire.encode(Kind.USAGE, payload))
 
+    def neighbour(self) -> Neighbour:
+        """For a survey. An answer goes only to the link that its question came by."""
+        link = self._link
+
+        def send(message: bytes) -> None:
+            if link is self._link:
+                self._send(wire.encode(Kind.SURVEY, message))
+
+        fault = NOT_CONNECTED if not (link and self._is_started) else TOO_OLD if link.level < wire.SURVEY_LEVEL else ""
+        return Neighbour(link, Place.ABOVE, f"the upstream {self.address}".rstrip(), send, fault)
+
     # ---- sending
 
     def _send(self, frame: bytes) -> None:
@@ -465,6 +477,8 @@ class Upstream:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:
             self._front.feed().usage_from_above(0, wire.rest(reader))
+        elif kind == Kind.SURVEY:
+            self._front.feed().survey.received(self.neighbour(), wire.rest(reader))
         elif kind == Kind.DIGEST_REQUEST:
             self._copy.compute_digest(reader.long())
         elif kind == Kind.DIGEST:

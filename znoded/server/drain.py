@@ -1,10 +1,10 @@
-"""The gradual drain before a stop: connections are closed at an even rate, so their clients do not all move at once."""
+"""The gradual drain: connections are closed at an even rate, so their clients do not all move at once."""
 
 from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from twisted.internet.defer import Deferred
@@ -29,17 +29,18 @@ class Drainable(Protocol):
 
 
 class Drain:
-    """`done` fires when no connection is left or the time is over. Cancel it to make it fire at once."""
+    """`done` fires with how it ended, when no connection is left or the time is over. Cancel it to end it at once."""
 
-    def __init__(self, reactor: Reactor, connections: Iterable[Drainable], duration_ms: int) -> None:
+    def __init__(self, reactor: Reactor, connections: Iterable[Drainable], duration_ms: int, grace_ms: int = 0) -> None:
+        """The last connections have `grace_ms` beyond the duration to be answered."""
         self._reactor = reactor
         self._waiting = deque(connections)
         self._closing: list[Drainable] = []
         self._started_count = 0
         self._began_s = reactor.seconds()
-        self._duration_s = duration_ms / 1000
-        self._per_second = len(self._waiting) / self._duration_s
-        self.done: Deferred[None] = Deferred(lambda _done: self._end("was cut short"))
+        self._limit_s = (duration_ms + grace_ms) / 1000
+        self._per_second = len(self._waiting) / (duration_ms / 1000)
+        self.done: Deferred[str] = Deferred(lambda _done: self._end("was cut short"))
         text = "draining {count} client connections within {ms} ms (client.drain_ms); a second signal ends the drain"
         log.info(text, count=len(self._waiting), ms=duration_ms)
         self._timer = reactor.callLater(0, self._step)
@@ -55,7 +56,7 @@ class Drain:
                 self._started_count += 1
                 self._closing.append(connection)
         self._closing = [connection for connection in self._closing if not connection.is_closed]
-        if not (waiting or self._closing) or elapsed_s >= self._duration_s:
+        if not (waiting or self._closing) or elapsed_s >= self._limit_s:
             self._end("is over")
             return
         for connection in self._closing:
@@ -63,6 +64,16 @@ class Drain:
 
     def _end(self, how: str) -> None:
         self._timer.cancel()
-        left = sum(not connection.is_closed for connection in (*self._waiting, *self._closing))
+        self.done.callback(how)
+
+
+def drain_before_stop(reactor: Reactor, connections: Sequence[Drainable], duration_ms: int) -> Deferred[None]:
+    """A `Drain` that is logged."""
+
+    def ended(how: str) -> None:
+        left = sum(not connection.is_closed for connection in connections)
         log.info("the drain {how}; {count} client connections are left", how=how, count=left)
-        self.done.callback(None)
+
+    text = "draining {count} client connections within {ms} ms (client.drain_ms); a second signal ends the drain"
+    log.info(text, count=len(connections), ms=duration_ms)
+    return Drain(reactor, connections, duration_ms).done.addCallback(ended)

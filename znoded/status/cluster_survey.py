@@ -13,16 +13,51 @@ in `FrontEnd`, and a route's handler, which gets the survey in `front_end_handle
 - Equal questions that are asked at about the same time share one round, and so their answers: do not change those.
   Put nothing of the caller into a question that can be applied to the answers instead.
 - At a proxy of several cells, each cell has its own survey.
+
+A question from above, which is another member or the upstream, is passed on to the proxies and workers below. Any other
+is passed on to all neighbours but its sender. So each process gets it once, and the answers return the same way.
 """
 
 from __future__ import annotations
 
+import itertools
 import json
-from collections.abc import Callable
+import secrets
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import partial
 from typing import Any, NamedTuple
 
-QUESTION_BYTES = 4 << 10
-ANSWER_BYTES = 64 << 10
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from znoded.net.reactor_types import Reactor
+from znoded.status.survey_messages import ANSWER_BYTES as ANSWER_BYTES
+from znoded.status.survey_messages import QUESTION_BYTES as QUESTION_BYTES
+from znoded.status.survey_messages import Ask, Row, Rows, decode, encode_ask, encode_rows
+
+TIMEOUT_MS = 3_000
+#: A process waits this part of the time that it was given, so that its answers arrive when a neighbour's do not.
+TIMEOUT_SHARE = 0.85
+#: A question with less time is not passed on, which also ends one that circles between proxies.
+TIMEOUT_MS_LEAST = 50
+#: The rounds that a process begins for one topic are so far apart, and further after large answers.
+PAUSE_S = 0.1
+#: It may run ahead of that by so much, so that a few callers at once do not wait.
+BURST_S = 0.95
+ANSWER_BYTES_PER_SECOND = 1 << 20
+#: Different questions of one topic that may wait for their round.
+WAITING_LIMIT = 8
+#: Questions of one topic that a process takes from all its proxies together.
+FROM_BELOW_PER_SECOND = 30
+
+TOO_OLD = "runs an older release"
+NOT_CONNECTED = "is not connected"
+BUSY = "has too many questions; ask again"
+
+log = Logger()
 
 
 class Reply(NamedTuple):
@@ -38,27 +73,195 @@ class Reply(NamedTuple):
     error: str = ""
 
 
+class Place(Enum):
+    """Where a neighbour is."""
+
+    ABOVE = auto()
+    PROXY = auto()
+    WORKER = auto()
+
+
+class Neighbour(NamedTuple):
+    """A process at the other end of a link, which `key` stands for. It is sent nothing if there is a `fault`."""
+
+    key: Hashable
+    place: Place
+    #: A worker's is without that of its parent.
+    name: str
+    send: Callable[[bytes], object]
+    fault: str = ""
+    member: int | None = None
+
+
+@dataclass
+class _Topic:
+    answer: Callable[[Any], Any]
+    members_only: bool
+    #: This process' own questions, and who waits for each.
+    waiting: dict[str, list[Deferred[list[Reply]]]] = field(default_factory=dict)
+    next_round_s: float = 0.0
+    timer: IDelayedCall | None = None
+    #: A second of the clock, and the questions from below in it.
+    from_below: tuple[int, int] = (0, 0)
+
+
+class _Round(NamedTuple):
+    rows: list[Row]
+    missing: dict[Hashable, Neighbour]
+    timer: IDelayedCall
+    then: Callable[[list[Row]], object]
+
+
 class ClusterSurvey:
     """One process' end. It does nothing while nobody asks."""
 
-    def __init__(self, member: int | None) -> None:
+    def __init__(
+        self, reactor: Reactor, name: Callable[[], str], member: int | None, neighbours: Callable[[], list[Neighbour]]
+    ) -> None:
+        self._reactor = reactor
+        self._name = name
         self._member = member
-        self._topics: dict[str, Callable[[Any], Any]] = {}
+        self._neighbours = neighbours
+        self._topics: dict[str, _Topic] = {}
+        self._rounds: dict[int, _Round] = {}
+        self._numbers = itertools.count(secrets.randbits(48))  # an answer may be to the process before a restart
 
-    def on(self, topic: str, answer: Callable[[Any], Any]) -> None:
-        """`answer(question)` is this process' answer."""
-        self._topics[topic] = answer
+    def on(self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False) -> None:
+        """`answer(question)` is this process' answer.
+
+        A topic that changes something must be `members_only`: only members ask it, of members and their workers.
+        """
+        self._topics[topic] = _Topic(answer, members_only)
 
     async def ask(self, topic: str, question: Any) -> list[Reply]:
-        """One reply for each process, within a few seconds. It never fails."""
-        return [self._own_reply(topic, json.loads(json.dumps(question)))]
+        """One reply for each process, within a few seconds. It never fails: under a flood, the only reply is `BUSY`."""
+        waiting, text = self._topics[topic].waiting, json.dumps(question, sort_keys=True)
+        assert len(text) <= QUESTION_BYTES, "the others would drop it"
+        if text not in waiting and len(waiting) >= WAITING_LIMIT:
+            return [_reply(self._failed(BUSY))]
+        replies: Deferred[list[Reply]] = Deferred(lambda cancelled: callers.remove(cancelled))
+        callers = waiting.setdefault(text, [])
+        callers.append(replies)
+        if self._topics[topic].timer is None:
+            self._begin_next(topic)
+        return await replies
 
-    def _own_reply(self, topic: str, question: Any) -> Reply:
-        own = Reply("proxy" if self._member is None else f"member {self._member}", self._member)
+    def received(self, source: Neighbour, message: bytes) -> None:
+        """A neighbour has sent a message. An invalid one is dropped."""
+        match decode(message):
+            case Ask() as ask:
+                self._asked(source, ask)
+            case Rows(number, rows) if (begun := self._rounds.get(number)) and source.key in begun.missing:
+                begun.rows.extend(self._named(begun.missing.pop(source.key), rows))
+                if not begun.missing:
+                    begun.timer.cancel()
+                    self._end(number)
+
+    # ---- the questions of this process
+
+    def _begin_next(self, name: str) -> None:
+        topic, now_s = self._topics[name], self._reactor.seconds()
+        topic.timer = None
+        if now_s >= topic.next_round_s - BURST_S:
+            topic.next_round_s = max(topic.next_round_s, now_s) + PAUSE_S
+            question = next(iter(topic.waiting))
+            self._begin(name, question, TIMEOUT_MS, None, partial(self._deliver, topic, topic.waiting.pop(question)))
+        if topic.waiting and topic.timer is None:  # a caller may have asked again
+            topic.timer = self._reactor.callLater(max(0, topic.next_round_s - BURST_S - now_s), self._begin_next, name)
+
+    def _deliver(self, topic: _Topic, callers: list[Deferred[list[Reply]]], rows: list[Row]) -> None:
+        pause_s = sum(len(row.answer) for row in rows[1:]) / ANSWER_BYTES_PER_SECOND
+        now_s = self._reactor.seconds()
+        topic.next_round_s = min(max(topic.next_round_s, now_s) + pause_s, now_s + BURST_S + TIMEOUT_MS / 1000)
+        replies = sorted(map(_reply, rows), key=lambda each: (each.member is None, each.member, each.name))
+        while callers:
+            callers.pop(0).callback(list(replies))
+
+    # ---- the questions of others
+
+    def _asked(self, source: Neighbour, ask: Ask) -> None:
+        def reply(rows: list[Row]) -> None:
+            source.send(encode_rows(ask.number, rows))
+
+        if why := self._why_not(source, self._topics.get(ask.topic)):
+            reply([self._failed(why)])
+        else:
+            timeout_ms = int(min(max(ask.timeout_ms, 0), TIMEOUT_MS) * TIMEOUT_SHARE)
+            self._begin(ask.topic, ask.question, timeout_ms, source, reply)
+
+    def _why_not(self, source: Neighbour, topic: _Topic | None) -> str:
+        """An unknown topic is not passed on: it may be one for members only."""
+        if topic is None:
+            return TOO_OLD
+        if source.place is Place.ABOVE:
+            return ""
+        if topic.members_only:
+            return "takes this question only from a member"
+        second, (counted_second, count) = int(self._reactor.seconds()), topic.from_below
+        topic.from_below = second, count + 1 if second == counted_second else 1
+        return BUSY if topic.from_below[1] > FROM_BELOW_PER_SECOND else ""
+
+    # ---- a round
+
+    def _begin(
+        self, name: str, question: str, timeout_ms: int, source: Neighbour | None, then: Callable[[list[Row]], object]
+    ) -> None:
+        topic, number = self._topics[name], next(self._numbers)
+        places = set(Place) - ({Place.PROXY} if topic.members_only else set())
+        if source and source.place is Place.ABOVE:
+            places.remove(Place.ABOVE)
+        rows, missing = [self._own_row(topic, question)], {}
+        for each in self._neighbours():
+            if each.place not in places or (source and each.key == source.key):
+                continue
+            if fault := each.fault or ("is too far away" if timeout_ms < TIMEOUT_MS_LEAST else ""):
+                rows.append(self._failed(fault, each))
+            else:
+                missing[each.key] = each
+        if not missing:
+            then(rows)
+            return
+        self._rounds[number] = _Round(
+            rows, missing, self._reactor.callLater(timeout_ms / 1000, self._end, number), then
+        )
+        message = encode_ask(Ask(number, name, question, timeout_ms))
+        for each in list(missing.values()):
+            each.send(message)
+
+    def _end(self, number: int) -> None:
+        rows, missing, _, then = self._rounds.pop(number)
+        then([*rows, *(self._failed("did not answer in time", each) for each in missing.values())])
+
+    def _own_row(self, topic: _Topic, question: str) -> Row:
         try:
-            encoded = json.dumps(self._topics[topic](question))
-        except (ValueError, TypeError, LookupError):
-            return own._replace(error="refused the question")
-        if len(encoded) > ANSWER_BYTES:
-            return own._replace(error="has too large an answer")
-        return own._replace(answer=json.loads(encoded))
+            answer = json.dumps(topic.answer(json.loads(question)))
+        except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError):
+            return self._failed("refused the question")
+        except Exception:  # it would close the link that the question came by
+            log.failure("internal error while answering another process")
+            return self._failed("had an internal error")
+        if len(answer) > ANSWER_BYTES:
+            return self._failed("has too large an answer")
+        return Row(self._name(), self._member, answer, "")
+
+    def _failed(self, why: str, neighbour: Neighbour | None = None) -> Row:
+        if neighbour is None:
+            return Row(self._name(), self._member, "", why)
+        return next(iter(self._named(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
+
+    def _named(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
+        """A worker does not know its name, and a proxy cannot pass for a member."""
+        if sender.place is Place.WORKER:
+            return [row._replace(name=f"{self._name()} {sender.name}", member=self._member) for row in rows[:1]]
+        if sender.place is Place.PROXY:
+            return [row._replace(name="proxy " + row.name.removeprefix("proxy "), member=None) for row in rows]
+        return rows
+
+
+def _reply(row: Row) -> Reply:
+    if row.error:
+        return Reply(row.name, row.member, error=row.error)
+    try:
+        return Reply(row.name, row.member, json.loads(row.answer))
+    except (ValueError, RecursionError):
+        return Reply(row.name, row.member, error="sent an invalid answer")

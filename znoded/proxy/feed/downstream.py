@@ -17,6 +17,7 @@ from znoded.net.rate_limited_log import printable
 from znoded.net.wall_clock import wall_ms
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Position, ProxyStatus, Welcome
+from znoded.status.cluster_survey import TOO_OLD, Neighbour, Place
 from znoded.tree.alarms import RAISE_ALARM
 from znoded.tree.commands import (
     ATTACH,
@@ -32,7 +33,7 @@ from znoded.tree.moves.commands import END_SESSIONS
 from znoded.tree.rows import Row, copy_rows
 from znoded.tree.tree import CLIENT_OPS
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers.connection import PeerConnection
+from znoded.zab_raft.peers.acceptor import Incoming
 
 if TYPE_CHECKING:
     from znoded.proxy.feed.feed import Feed
@@ -66,7 +67,7 @@ ARRIVING_MS = 100
 class Downstream:
     """The upstream's end of a connection whose handshake is done."""
 
-    def __init__(self, feed: Feed, connection: PeerConnection) -> None:
+    def __init__(self, feed: Feed, connection: Incoming) -> None:
         self._feed = feed
         self._state = feed.state
         self._connection = connection
@@ -107,6 +108,20 @@ class Downstream:
         """What it reported last, of itself and of the proxies below it. Overdue reports count as lag."""
         overdue_ms = max(0, self._state.monotonic_ms() - self._reported_ms - 2_000)
         return [status._replace(lag_ms=status.lag_ms + overdue_ms) for status in self._statuses]
+
+    def neighbours(self) -> list[Neighbour]:
+        """For a survey: this proxy, and if it cannot be asked, also those below it."""
+        own = self._neighbour()
+        below = self._statuses[1:] if own.fault else []
+        return [own, *(own._replace(name=each.name, fault=f"is behind a proxy that {own.fault}") for each in below)]
+
+    def _neighbour(self) -> Neighbour:
+        connection = self._connection
+        fault = TOO_OLD if connection.hello.versions.supported < wire.SURVEY_LEVEL else ""
+        fault = fault or ("is loading a snapshot" if self.takes_snapshot else "")
+        place = Place.WORKER if connection.host.startswith(wire.WORKER) else Place.PROXY
+        name = self._statuses[0].name if self._statuses else connection.where
+        return Neighbour(self, place, name, lambda message: self.send(wire.encode(Kind.SURVEY, message)), fault)
 
     # ---- sending
 
@@ -236,6 +251,8 @@ class Downstream:
             self._send_rows()
         elif kind == Kind.USAGE:
             self._feed.usage_from_below(self, wire.rest(reader))
+        elif kind == Kind.SURVEY:
+            self._feed.survey.received(self._neighbour(), wire.rest(reader))
         elif kind == Kind.STATUS:
             self._take_statuses(wire.decode_statuses(reader)[:STATUSES_LIMIT])
         else:

@@ -21,7 +21,9 @@ from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.new_sessions import OpenSession
 from znoded.server.state import ServerState
+from znoded.status.cluster_survey import ClusterSurvey, Neighbour
 from znoded.tenants.tenancy import from_sender
+from znoded.zab_raft.peers.acceptor import Incoming
 from znoded.zab_raft.peers.connection import PeerConnection
 
 log = Logger()
@@ -51,6 +53,7 @@ class Feed:
         open_session: OpenSession,
         confirm_reports: Callable[[Callable[[bool], None]], None],
         usage_reported: Callable[[int, bytes], None],
+        survey: ClusterSurvey,
         publish_index: Callable[[int], None] | None,
     ) -> None:
         """`usage_reported(sender, report)` gets the tenants' usage in other processes.
@@ -63,6 +66,7 @@ class Feed:
         self.open_session = open_session
         self.confirm_reports = confirm_reports
         self._usage_reported = usage_reported
+        self.survey = survey
         self.reactor = reactor
         self.call_soon = call_soon_of(reactor)
         #: Whether proxies can connect. Only then is a backlog kept.
@@ -90,9 +94,13 @@ class Feed:
         """All proxies below this process, those that follow another proxy included."""
         return [status for each in self._downstreams.values() for status in each.statuses()]
 
+    def neighbours(self) -> list[Neighbour]:
+        """The proxies and workers that follow this process, for its survey."""
+        return [neighbour for each in self._subscribed() for neighbour in each.neighbours()]
+
     # ---- connections
 
-    def accepted(self, connection: PeerConnection) -> None:
+    def accepted(self, connection: Incoming) -> None:
         """A proxy has completed the handshake."""
         downstream = Downstream(self, connection)
         if self._is_stopped or len(self._downstreams) >= PROXIES_LIMIT:

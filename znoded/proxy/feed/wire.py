@@ -24,6 +24,7 @@ from struct import Struct, pack, unpack_from
 from typing import Any, NamedTuple
 
 from znoded.config.schema import FRAME_BYTES_MOST, MIB
+from znoded.feature_level import Level
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
 
@@ -32,6 +33,9 @@ CHUNK_BYTES = MIB
 #: A row of the history has the data of a znode before and after a change.
 FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
 MAX_TEXT_CHARACTERS = 200
+SURVEY_LEVEL = Level.HEALING
+#: The `host` of a worker's connection to its parent begins with this.
+WORKER = "worker "
 
 _HEAD = Struct(">iB")
 #: The number of the read; whether the upstream takes writes; its `summary`.
@@ -86,6 +90,8 @@ class Kind(IntEnum):
     DIGEST_REQUEST = 30
     #: From feature level 4: the cluster's digest at the index of a request, which need not be the upstream's.
     DIGEST = 31
+    #: In either direction, if the other end supports `SURVEY_LEVEL`: a message of a `ClusterSurvey`.
+    SURVEY = 32
 
 
 class Position(NamedTuple):

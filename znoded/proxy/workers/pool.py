@@ -21,6 +21,7 @@ from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.reactor_types import Reactor
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.listener import proxy_acceptor
+from znoded.proxy.feed.wire import WORKER
 from znoded.proxy.workers.child import Child
 from znoded.proxy.workers.dispatcher import Dispatcher
 from znoded.proxy.workers.messages import HEARTBEAT_S, Heartbeat, Settings, Start, Stop, SurveyAnswer, Word, WordAnswer
@@ -210,7 +211,7 @@ class Pool:
         for end in ends:
             with end:
                 connection = self._reactor.adoptStreamConnection(end.fileno(), end.family, acceptor).protocol
-            connection.host = connection.where = f"worker {child.number}"
+            connection.host = connection.where = f"{WORKER}{child.number}"
 
     def received(self, child: Child, message: object) -> None:
         match message:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple, Protocol, SupportsBytes
+from typing import TYPE_CHECKING, NamedTuple, Protocol, SupportsBytes
 
 from znoded.zab_raft.peers.connection import PeerConnection
+
+if TYPE_CHECKING:
+    from znoded.zab_raft.peers.acceptor import Incoming
 
 
 class Proxies(Protocol):
     """Who takes over the connections of proxies."""
 
-    def accepted(self, connection: PeerConnection) -> None:
+    def accepted(self, connection: Incoming) -> None:
         """The handshake is done; the connection has to be opened at once."""
 
     def gone(self, connection: PeerConnection) -> None:

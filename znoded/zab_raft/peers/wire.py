@@ -71,6 +71,8 @@ class FrameKind(IntEnum):
     MEMORY = 30
     #: Bytes, for every member: how fast writes may be while a checkpoint is behind.
     WRITE_RATE = 31
+    #: Bytes, for one member: a question of a `ClusterSurvey`, or the answers to one.
+    SURVEY = 32
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -85,6 +87,7 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.DIGEST_VERDICT: Level.SAFETY,
     FrameKind.MEMORY: Level.HEALING,
     FrameKind.WRITE_RATE: Level.HEALING,
+    FrameKind.SURVEY: Level.HEALING,
 }
 #: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
 TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})

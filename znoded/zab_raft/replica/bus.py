@@ -23,8 +23,9 @@ class PeerBus:
         send: Callable[[int, FrameKind, bytes], object],
     ) -> None:
         self._own_id = own_id
-        self._recipients = recipients
-        self._send = send
+        self.recipients = recipients
+        #: To one other member, by its raft id.
+        self.send_to = send
         self._handlers: dict[FrameKind, Handler] = {}
 
     def on(self, kind: FrameKind, handler: Handler) -> None:
@@ -35,11 +36,11 @@ class PeerBus:
 
     def send(self, kind: FrameKind, payload: bytes) -> None:
         """Send to those that are connected now; nothing is queued for the others."""
-        for raft_id in self._recipients(kind):
+        for raft_id in self.recipients(kind):
             if raft_id == self._own_id():
                 self.deliver(raft_id, kind, payload)
             else:
-                self._send(raft_id, kind, payload)
+                self.send_to(raft_id, kind, payload)
 
     def deliver(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
         """A message came from a member. One without a handler is dropped."""

@@ -439,6 +439,10 @@ class Replica:
             raise Refused(Reason.NO_LEADER, "the member has not joined its cluster yet")
         return self._members.statuses()
 
+    def level_of(self, raft_id: int) -> int:
+        """The feature level that another member supports; 0 while there is no connection to it."""
+        return self._peers.level_of(raft_id) if self._peers.connected(raft_id) else 0
+
     def file_reports(self) -> dict[int, bytes]:
         """What the connected members said last with `report_file`, by member number."""
         return self._members.file_reports() if self._node else {}

@@ -1,0 +1,117 @@
+"""A process' part in a rebalance, and the routes around it, with a log that commits by hand."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from twisted.internet.defer import Deferred
+
+from tests.server.harness import House, create
+from znoded.admin.sessions import session_text
+from znoded.daemon.native_api import reads_of
+from znoded.http.errors import RouteError
+from znoded.member.rebalance_routes import Rebalance
+
+EPHEMERAL, EPHEMERAL_SEQUENTIAL = 1, 3
+
+
+@pytest.fixture
+def house():
+    house = House(**{"limits.session_timeout_min_ms": 1000})
+    house.replica.reaches_leader = True
+    return house
+
+
+def post(house, handler, body=None):
+    """A list that gets the answer, or the error."""
+    call = SimpleNamespace(body=json.dumps(body).encode(), number=lambda *_: 1000)
+    results = []
+    routes = Rebalance(reads_of(house.member), house.member.survey)
+    Deferred.fromCoroutine(handler(routes, call)).addErrback(lambda failure: failure.value).addCallback(results.append)
+    return results
+
+
+def move(house, *clients):
+    return post(house, Rebalance.move, {"sessions": [session_text(each.session_id) for each in clients]})
+
+
+def wait(house, seconds):
+    house.clock.pump([0.02] * round(seconds / 0.02))
+
+
+def test_the_count_says_what_each_session_holds_and_spares_short_timeouts(house):
+    plain, registered, holder, _short = house.client(), house.client(), house.client(4000), house.client(3999)
+    house.connect()
+    registered.send(create(1, b"/host", flags=EPHEMERAL))
+    holder.send(create(1, b"/lock-", flags=EPHEMERAL_SEQUENTIAL))
+    house.replica.commit()
+    ((member,),) = (each["members"] for each in post(house, Rebalance.count))
+    ids = [session_text(each.session_id) for each in (plain, registered, holder)]
+    assert member["movable"] == dict(zip(ids, ["nothing", "ephemerals", "locks"], strict=True))
+    assert (member["connections"], member["api_connections"], member["problem"]) == (4, None, None)
+
+
+def test_connections_are_closed_one_by_one_and_only_when_answered(house):
+    writer, idle, bystander = house.client(), house.client(), house.client()
+    writer.send(create(1, b"/a"))
+    results = move(house, writer, idle)
+    wait(house, 0.3)
+    assert not writer.is_closed
+    assert not idle.is_closed
+    house.replica.commit()
+    wait(house, 0.1)
+    assert (writer.replies(), writer.is_closed, idle.is_closed) == ([(1, 0)], True, False)
+    wait(house, 0.3)
+    assert (idle.is_closed, bystander.is_closed, results) == (True, False, [])
+    for each in writer, idle:
+        each.drop()
+        house.connect().resume(each.session_id, each.password)
+    wait(house, 0.1)
+    back = {session_text(each.session_id): 1 for each in (writer, idle)}
+    assert results == [{"back": back, "missing": [], "api_connections": 0}]
+
+
+def test_a_connection_that_gets_no_answer_is_not_left_unread(house):
+    writer = house.client()
+    writer.send(create(1, b"/a"))
+    move(house, writer)
+    wait(house, 2.1)
+    assert writer.transport.aborted
+
+
+def test_a_session_that_does_not_come_back_is_named(house):
+    client = house.client(30_000)
+    results = move(house, client)
+    wait(house, 16.2)
+    assert results == [{"back": {}, "missing": [session_text(client.session_id)], "api_connections": 0}]
+
+
+def test_a_member_that_is_not_well_closes_nothing(house):
+    client = house.client()
+    house.replica.writable = False
+    assert post(house, Rebalance.count) == [{"members": [{"member": 1, "problem": "member 1: it takes no writes"}]}]
+    move(house, client)
+    wait(house, 2.1)
+    assert not client.is_closed
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        None,
+        [],
+        {"other": 1},
+        {"sessions": "12"},
+        {"sessions": [1]},
+        {"sessions": ["-1"]},
+        {"sessions": ["1"] * 501},
+        {"api_connections": {"1": True}},
+        {"api_connections": {"1": 501}},
+        {"api_connections": {"256": 1}},
+    ],
+    ids=range(10),
+)
+def test_a_bad_request_is_refused(house, body):
+    (error,) = post(house, Rebalance.move, body)
+    assert isinstance(error, RouteError)
+    assert error.code == "bad_request"

@@ -1,0 +1,201 @@
+"""Surveys between processes that are joined in memory, on a fake clock."""
+
+import json
+
+import pytest
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.task import Clock
+
+from znoded.status import cluster_survey
+from znoded.status.cluster_survey import ANSWER_BYTES, BUSY, TOO_OLD, ClusterSurvey, Neighbour, Place, Reply
+from znoded.status.survey_messages import MESSAGE_BYTES, Ask, Row, decode, encode_ask, encode_rows
+
+HOP_S = 1 / 128
+
+
+class Process:
+    def __init__(self, world, name, member=None):
+        self.world, self.name, self.member = world, name, member
+        self.links, self.asked, self.is_silent, self.fault = {}, [], False, ""
+        self.survey = ClusterSurvey(world.clock, lambda: name, member, lambda: list(map(self.neighbour, self.links)))
+        self.survey.on("echo", self._answer)
+        self.survey.on("act", self._answer, members_only=True)
+
+    def _answer(self, question):
+        self.asked.append(question)
+        return question
+
+    def neighbour(self, other):
+        def send(message):
+            self.world.sent.append(message)
+            if not other.is_silent:
+                self.world.clock.callLater(HOP_S, other.survey.received, other.neighbour(self), message)
+
+        return Neighbour(other, self.links[other], other.name, send, other.fault, other.member)
+
+    def begin(self, topic="echo", question=1):
+        results = []
+        Deferred.fromCoroutine(self.survey.ask(topic, question)).addCallback(results.extend)
+        return results
+
+    def ask(self, topic="echo", question=1):
+        results = self.begin(topic, question)
+        self.world.run()
+        return {each.name: each.error or each.answer for each in results}
+
+
+class World:
+    """Three members. Member 1 has a worker; below member 2 is proxy a, and below that proxy b with a worker."""
+
+    def __init__(self):
+        self.clock, self.sent = Clock(), []
+        self.members = [Process(self, f"member {number}", number) for number in (1, 2, 3)]
+        for each in self.members:
+            each.links = {other: Place.ABOVE for other in self.members if other is not each}
+        self.worker = self.below(self.members[0], "worker 1", Place.WORKER)
+        self.a = self.below(self.members[1], "proxy a")
+        self.b = self.below(self.a, "proxy b")
+        self.all = [*self.members, self.worker, self.a, self.b, self.below(self.b, "worker 1", Place.WORKER)]
+
+    def below(self, upstream, name, place=Place.PROXY):
+        process = Process(self, name)
+        upstream.links[process], process.links[upstream] = place, Place.ABOVE
+        return process
+
+    def run(self):
+        while calls := self.clock.getDelayedCalls():
+            self.clock.advance(max(0, min(each.getTime() for each in calls) - self.clock.seconds()))
+
+
+NAMES = ["member 1", "member 1 worker 1", "member 2", "member 3", "proxy a", "proxy b", "proxy b worker 1"]
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+@pytest.mark.parametrize("asker", [0, 1, 2, 4, 5])
+def test_each_process_answers_once_whoever_asks(world, asker):
+    replies = world.all[asker].begin(question={"é": [1]})
+    world.run()
+    assert replies == [Reply(*each, {"é": [1]}) for each in zip(NAMES, [1, 1, 2, 3, None, None, None], strict=True)]
+    assert [len(each.asked) for each in world.all] == [1] * 7
+    assert world.clock.seconds() < 0.2
+
+
+def test_a_silent_process_costs_only_its_own_answers(world):
+    world.b.is_silent = world.members[2].is_silent = True
+    late = dict.fromkeys(["member 3", "proxy b"], "did not answer in time")
+    assert world.members[0].ask() == dict.fromkeys(NAMES[:-1], 1) | late
+    world.b.is_silent = world.members[2].is_silent = False
+    assert world.members[0].ask() == dict.fromkeys(NAMES, 1)
+
+
+def test_a_neighbour_with_a_fault_is_sent_nothing(world):
+    world.members[1].fault = TOO_OLD
+    assert world.members[2].ask() == {"member 1": 1, "member 1 worker 1": 1, "member 2": TOO_OLD, "member 3": 1}
+    assert not world.members[1].asked
+
+
+def test_a_topic_for_members_reaches_no_proxy_and_comes_from_none(world):
+    assert world.members[1].ask("act") == dict.fromkeys(NAMES[:4], 1)
+    assert world.a.ask("act", 2)["member 2"] == "takes this question only from a member"
+    assert [each.asked for each in world.all[:4]] == [[1]] * 4
+
+
+def test_an_unknown_topic_is_not_passed_on(world):
+    for each in world.a, world.members[0]:
+        each.survey.on("new", pytest.fail if each.member else str, members_only=bool(each.member))
+    assert world.a.ask("new") == {"proxy a": "1", "proxy b": TOO_OLD, "member 2": TOO_OLD}
+
+
+def test_a_proxy_cannot_answer_for_a_member(world):
+    world.a.is_silent = True
+    member = world.members[1]
+    replies = member.begin()
+    forged = encode_rows(decode(world.sent[0]).number, [Row("member 3", 3, "7", ""), Row("x", None, "{", "")])
+    for _ in range(2):
+        member.survey.received(member.neighbour(world.a), forged)
+    world.run()
+    assert replies[4:] == [Reply("proxy member 3", None, 7), Reply("proxy x", None, error="sent an invalid answer")]
+
+
+def test_a_flood_of_equal_questions_shares_rounds(world):
+    asked = []
+    for _ in range(1000):
+        asked.append(world.b.begin())
+        world.clock.advance(0.001)
+    world.run()
+    assert all(len(replies) == 7 for replies in asked)
+    assert len(world.members[2].asked) <= 21
+
+
+def test_a_flood_of_different_questions_is_refused_and_spares_other_topics(world):
+    member = world.members[0]
+    asked = [member.begin(question=number) for number in range(100)]
+    assert len(member.ask("act")) == 4
+    assert [len(replies) for replies in asked] == [7] * 18 + [1] * 82
+    assert asked[-1] == [Reply("member 1", 1, error=BUSY)]
+    assert member.ask() == dict.fromkeys(NAMES, 1)
+
+
+def test_a_member_limits_the_questions_of_its_proxies(world):
+    member = world.members[1]
+    for number in range(500):
+        member.survey.received(member.neighbour(world.a), encode_ask(Ask(number, "echo", "1", 10**9)))
+    world.run()
+    assert len(world.members[0].asked) == cluster_survey.FROM_BELOW_PER_SECOND
+    world.clock.advance(1)
+    assert world.a.ask() == dict.fromkeys(NAMES, 1)
+
+
+def test_large_answers_are_cut_and_slow_the_rounds(world):
+    for number in range(40):
+        world.all.append(world.below(world.members[1], f"proxy {number}"))
+    for each in world.all:
+        each.survey.on("big", lambda size: "x" * size)
+    assert set(world.members[0].ask("big", ANSWER_BYTES).values()) == {"has too large an answer"}
+    replies = world.members[0].ask("big", ANSWER_BYTES - 2)
+    assert len(replies) == 47
+    assert 10 < sum(each.startswith("is left out") for each in replies.values()) < 20
+    assert max(map(len, world.sent)) <= MESSAGE_BYTES
+    began_s = world.clock.seconds()
+    assert set(world.members[0].ask("big", 1).values()) == {"x"}
+    assert world.clock.seconds() - began_s > 0.8
+
+
+def test_a_refused_question_is_an_error_of_each_process(world):
+    for each in world.all:
+        each.survey.on("key", lambda question: question["key"])
+    assert world.a.ask("key", {}) == dict.fromkeys(NAMES, "refused the question")
+
+
+def test_a_question_that_circles_between_proxies_ends(world):
+    ring = [Process(world, f"proxy {number}") for number in range(3)]
+    for number, each in enumerate(ring):
+        each.links = {ring[number - 1]: Place.ABOVE, ring[number - 2]: Place.PROXY}
+    assert "is too far away" in ring[0].ask().values()
+    assert len(world.sent) < 200
+
+
+def test_a_caller_may_leave(world):
+    leaving = Deferred.fromCoroutine(world.a.survey.ask("echo", 1))
+    staying = world.a.begin()
+    leaving.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
+    world.run()
+    assert len(staying) == 7
+
+
+@pytest.mark.parametrize(
+    "message",
+    [b"", b"\xff", b"{}", b"[" * 100_000, b'["ask"]', b'["rows", 1, [[]]]', b'["ask", -1, "echo", "1", 9]'],
+    ids=range(7),
+)
+def test_an_invalid_message_is_dropped(world, message):
+    world.members[1].survey.received(world.members[1].neighbour(world.a), message)
+    assert not world.sent
+
+
+def test_fields_of_later_versions_are_ignored():
+    assert decode(json.dumps(["ask", 1, "echo", "1", 9, "later"]).encode()) == Ask(1, "echo", "1", 9)

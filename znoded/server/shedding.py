@@ -1,0 +1,119 @@
+"""A process' part in `znoded rebalance`: it counts its connections, and drains the few that it is told to."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Collection, Sequence
+from itertools import islice
+from typing import Any, Protocol
+
+from twisted.logger import Logger
+
+from znoded.net.reactor_types import Reactor
+from znoded.server.availability import DRAINING, Availability
+from znoded.server.backend import Backend
+from znoded.server.connection import OPEN, ClientConnection
+from znoded.server.drain import Drain, Drainable
+from znoded.server.state import ServerState
+from znoded.status.cluster_survey import ClusterSurvey
+from znoded.tree.sessions import Session
+
+#: The topics of the survey.
+COUNT, SHED = "count connections", "shed connections"
+#: ZooKeeper's least with its default tick. A Java client may have a third of it behind it, and pauses for up to 2 s.
+TIMEOUT_MS_LEAST = 4_000
+#: Sessions offered in one answer, without and with ephemerals each.
+OFFERED = 500
+#: A connection that is not answered this long after its turn is closed anyway: its pings are not read meanwhile.
+GRACE_MS = 1_000
+#: Of a session's ephemerals, so many are looked at.
+PATHS_SEEN = 16
+SEQUENCE_DIGITS = 10
+
+log = Logger()
+
+
+class Sheddable(Drainable, Protocol):
+    def abort(self) -> None:
+        """Close at once."""
+
+
+class ApiConnections(Protocol):
+    """What is used of the native API's site."""
+
+    connections_count: int
+
+    def movable(self) -> Sequence[Sheddable]:
+        """Those that would lose no place in the queue of a lock."""
+
+
+class Shedding:
+    """Answers the two topics. `api()` is None in a process without the native API."""
+
+    def __init__(
+        self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey
+    ) -> None:
+        self.api: Callable[[], ApiConnections | None] = lambda: None
+        self._state = state
+        self._availability = availability
+        self._backend = backend
+        self._reactor = reactor
+        survey.on(COUNT, self._count, members_only=True)
+        survey.on(SHED, self._shed, members_only=True)
+
+    @property
+    def _fault(self) -> str:
+        """Why it should neither get clients nor send any away."""
+        if self._availability.is_draining:
+            return DRAINING
+        if self._availability.turns_clients_away or not self._backend.reaches_leader:
+            return "it does not serve clients"
+        return "" if self._backend.writable else "it takes no writes"
+
+    def _connections(self) -> list[ClientConnection]:
+        admitted = self._state.admission.connections
+        return [each for each in admitted if each.state is OPEN and each.owns_session and not each.is_own]
+
+    def _movable(self, connections: list[ClientConnection]) -> list[Session]:
+        """A client that is not read from may have sent its last ping long ago."""
+        sessions = (self._state.tree.sessions.get(each.session_id) for each in connections if each.is_reading)
+        return [each for each in sessions if each is not None and each.timeout_ms >= TIMEOUT_MS_LEAST]
+
+    def _count(self, _question: object) -> dict[str, Any]:
+        connections, api = self._connections(), self.api()
+        sessions = self._movable(connections)
+        groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
+        offered = [each for group in groups for each in random.sample(group, min(len(group), OFFERED))]
+        return {
+            "fault": self._fault,
+            "connections": len(connections),
+            "api_connections": api.connections_count if api else None,
+            "movable": [[each.id, _holds(each.ephemerals or ())] for each in offered],
+        }
+
+    def _shed(self, question: Any) -> dict[str, Any]:
+        """Of `sessions`, those that are here; and as many of the API as `api` has for this member."""
+        if self._fault:
+            return {"sessions": [], "api_connections": 0}
+        wanted, api = set(question["sessions"]), self.api()
+        clients = [each for each in self._connections() if each.session_id in wanted and each.is_reading]
+        api_count = question["api"].get(str(self._state.number), 0)
+        of_api = api.movable() if api and api_count else []
+        chosen: list[Sheddable] = [*clients, *random.sample(of_api, min(len(of_api), api_count))]
+        if chosen:
+            log.info("closing {count} client connections for a rebalance", count=len(chosen))
+            Drain(self._reactor, chosen, question["within_ms"], GRACE_MS).done.addCallback(lambda _: _abort(chosen))
+        return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
+
+
+def _holds(ephemerals: Collection[bytes]) -> str:
+    """Locks and elections are made of sequential ephemerals."""
+    if any(path[-SEQUENCE_DIGITS:].isdigit() for path in islice(ephemerals, PATHS_SEEN)):
+        return "locks"
+    return "ephemerals" if ephemerals else "nothing"
+
+
+def _abort(connections: list[Sheddable]) -> None:
+    for each in connections:
+        if not each.is_closed:
+            each.abort()
