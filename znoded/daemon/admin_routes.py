@@ -14,6 +14,7 @@ from znoded.admin.changes import Changes
 from znoded.admin.load import LoadReports
 from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
+from znoded.admin.sizes import SubtreeSizes
 from znoded.admin.status import LookAtReadiness, Status
 from znoded.admin.ui.cluster import ClusterView
 from znoded.admin.ui.locks import LockViews
@@ -62,6 +63,7 @@ ROUTES = (
     Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
     Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
     Route("GET", "/load", LoadReports.report, CLIENT, ALL),
+    Route("GET", "/znode/sizes", SubtreeSizes.sizes, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
     Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
     # The cluster
@@ -143,6 +145,7 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
         Changes(reads),
+        SubtreeSizes(reads),
         Sessions(
             reads,
             front_end.sessions,

@@ -1,0 +1,88 @@
+"""GET /znode/sizes: the sizes of a subtree, as far as the viewer may read it. The server walks it in slices."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import partial
+from http import HTTPStatus
+from itertools import islice
+
+from znoded.http.download import Download
+from znoded.http.errors import RouteError, bad_request
+from znoded.http.reads import Reads
+from znoded.http.route import Call
+from znoded.jute.errors import ErrorCode
+from znoded.tree.acl import Identities
+from znoded.tree.reads import GET_DATA, read
+from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
+from znoded.tree.tree import Tree
+from znoded.tree.znode import NO_OWNER_BYTES, OWNER_SLICE, data_bytes_of
+
+#: Walks under way at one time. Each holds a pointer to every child of the znodes that it is in.
+WALKS_MOST = 4
+SLICE_ZNODES = 500
+PROGRESS_S = 0.25
+ROWS = 100
+
+
+class SubtreeSizes:
+    """The answer is lines of JSON: `{"progress": ZNODES}` while a long walk lasts, and then the report of `Sizes`."""
+
+    def __init__(self, reads: Reads) -> None:
+        self._reads = reads
+        #: The steps that are left of each walk under way.
+        self._walks: dict[Sizes, Iterator[bool]] = {}
+
+    async def sizes(self, call: Call) -> Download:
+        """Waits a while if too many walks are under way."""
+        reads, path, identities = self._reads, call.znode_path(), call.viewer.identities
+        depth, limit = call.number("depth", 0, DEPTH_MOST), call.number("limit", 1, ROWS_MOST) or ROWS
+        order = call.text("sort").decode(errors="replace") or ORDERS[0]
+        if order not in ORDERS:
+            raise bad_request(f"sort must be one of {', '.join(ORDERS)}", field="sort")
+        await reads.barrier(is_serializable=call.is_serializable)
+        if not await reads.until(lambda: len(self._walks) < WALKS_MOST):
+            message = f"{WALKS_MOST} subtrees are being measured here already; retry, or ask another member"
+            raise RouteError(HTTPStatus.TOO_MANY_REQUESTS, "busy", message)
+        reads.znode(path, identities)
+        sizes = Sizes(path, 1 if depth is None else depth, limit, order)
+        self._walks[sizes] = _walk(reads.tree, path, identities, sizes)
+        return Download(partial(self._next_line, sizes), close=partial(self._end, sizes))
+
+    async def _next_line(self, sizes: Sizes) -> bytes:
+        if sizes not in self._walks:
+            return b""
+        clock = self._reads.clock
+        due_s = clock.seconds() + PROGRESS_S
+        while sum(islice(self._walks[sizes], SLICE_ZNODES)) == SLICE_ZNODES:
+            await self._reads.pause()
+            if clock.seconds() >= due_s:
+                return b'{"progress": %d}\n' % sizes.znode_count
+        self._end(sizes)  # now, since the caller may be slow to take the report
+        report = sizes.report()
+        await self._reads.pause()
+        return json.dumps(report).encode() + b"\n"
+
+    def _end(self, sizes: Sizes) -> None:
+        self._walks.pop(sizes, None)
+
+
+def _walk(tree: Tree, root: bytes, identities: Identities, sizes: Sizes) -> Iterator[bool]:
+    """One step a znode; the tree may change between them. Each parent is listed once, so no path counts twice."""
+    levels = [iter((root,))]
+    while levels:
+        level = len(levels) - 1
+        for path in levels[-1]:
+            error, node, _ = read(tree, GET_DATA, path, identities)
+            if not error:
+                sizes.add(level, path, data_bytes_of(node), node[OWNER_SLICE] != NO_OWNER_BYTES)
+                if path in tree.children:
+                    levels.append(iter(tuple(tree.children[path])))
+                    yield True
+                    break
+            elif error == ErrorCode.NO_AUTH:
+                sizes.deny(path)
+            yield True
+        else:
+            levels.pop()
