@@ -49,6 +49,7 @@ SUBCOMMANDS = {
     "stat": "znoded.cli.reading:stat",
     "status": "znoded.cli.status:status",
     "tenant": "znoded.cli.tenant:tenant",
+    "top": "znoded.cli.top:top",
     "transfer-leader": "znoded.cli.status:transfer_leader",
     "tree": "znoded.cli.reading:tree_",
     "watch": "znoded.cli.watch:watch",

@@ -1,6 +1,7 @@
 """GET /load on a member in memory: what counts, and who may see it."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,12 +19,13 @@ SUPER = "super:pw"
 def house():
     house = TenantHouse()
     house.write(create(1, b"/a", b"12345"), create(2, b"/b"))
+    house.admin = Admin.of(house)
     return house
 
 
 def begin(house, query="", user=SUPER):
     """Returns a function that ends the interval, and gives the report."""
-    client = Admin.of(house).send(f"/load?interval_ms=1000&{query}", user=user)
+    client = house.admin.send(f"/load?interval_ms=1000&{query}", user=user)
     house.settle()
 
     def end():
@@ -90,6 +92,21 @@ def test_events_count_for_their_path_and_their_watcher(house):
     assert {(row["session"], row["events"]) for row in report["clients"]} == {(hex(w.session_id), 4) for w in watchers}
 
 
+def test_calls_of_the_native_api_count_for_their_caller(house):
+    house.dial("10.0.0.9").send("watch?key=/a")
+    house.settle()
+    ends = begin(house), begin(house, user="")
+    house.done("get", {"key": "/a"}, user="ann:pw")
+    house.done("range", {"prefix": "/b"}, user="ann:pw")
+    house.done("txn", {"then": [{"op": "put", "key": "/a", "text": "abc"}]}, user="ann:pw")
+    house.done("lock/acquire", {"lock": "/b/l", "session": house.session()}, user="ann:pw")
+    report, anybody = (end() for end in ends)
+    assert by_path(report, "reads", "writes", "events") == {"/a": (1, 1, 1), "/b": (1, 0, 0), "/b/l": (0, 1, 0)}
+    clients = [(row["session"], row["login"], row["address"], row["events"]) for row in report["clients"]]
+    assert clients == [(None, "digest:ann", "127.0.0.1", 0), (None, None, "10.0.0.9", 1)]
+    assert [(row["login"], row["address"]) for row in anybody["clients"]] == [(None, None)]
+
+
 def test_a_flood_over_many_children_is_one_row(house):
     ann, end = house.user("ann"), begin(house)
     for batch in range(30):
@@ -104,6 +121,17 @@ def test_viewers_at_the_same_time_get_their_own_reports(house):
     house.write(set_data(1, b"/a"), create(2, b"/ab"), create(3, b"/b/c"))
     assert by_path(ends[0]()) == {"/a": (0, 1)}
     assert by_path(ends[1]()) == {"/a": (0, 1), "/ab": (0, 1), "/b": (0, 1)}
+
+
+def test_many_viewers_share_one_measurement_also_if_the_first_leaves(house, monkeypatch):
+    ask = Mock(wraps=house.member.survey.ask)
+    monkeypatch.setattr(house.member.survey, "ask", ask)
+    first = house.admin.send("/load?interval_ms=1000")
+    ends = [begin(house, f"limit={limit}") for limit in range(1, 21)]
+    first.drop()
+    house.write(set_data(1, b"/a"))
+    assert [by_path(end()) for end in ends] == [{"/a": (0, 1)}] * 20
+    assert ask.call_count == 2
 
 
 def test_others_see_only_what_they_could_find_and_read(house):
@@ -140,5 +168,5 @@ def test_processes_without_a_usable_answer_are_named(house, monkeypatch):
 
 @pytest.mark.parametrize("query", ["sort=size", "interval_ms=31000", "limit=0", "path=a", "path=/" + "x" * 600])
 def test_bad_parameters_are_named(house, query):
-    status, answer = Admin.of(house).json(f"/load?{query}")
+    status, answer = house.admin.json(f"/load?{query}")
     assert (status, query.partition("=")[0] in answer["error"]) == (400, True)

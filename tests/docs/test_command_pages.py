@@ -34,6 +34,8 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert page.run("znoded load", places).startswith("6 created")
     sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "command-line.md").read_text(), re.S)[1]
     assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4
+    assert "/app" in page.run("znoded du", places)
+    assert '"processes"' in page.run("znoded top", places)
     assert "tolerates 1 more failure" in page.run("znoded status", places)
     page.run("_ZNODED_COMPLETE", places)
     assert re.fullmatch(r"my token is \d+\n", page.run("ZNODED_TOKEN", places))

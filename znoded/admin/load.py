@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Mapping
 from functools import cache
 from heapq import nlargest
-from math import isfinite
-from random import Random
-from typing import Any, NamedTuple, TypeVar
-
-from twisted.internet.defer import Deferred
+from typing import Any, TypeVar
 
 from znoded.access.viewer import Viewer
+from znoded.admin.load_measurement import Measurements, NamedClient
 from znoded.admin.load_paths import folded
 from znoded.admin.sessions import session_text
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
-from znoded.status.cluster_survey import ClusterSurvey, Reply
-from znoded.status.load.recording import ANY, MAX_INTERVAL_S, PATH_BYTES, TOPIC, login_of
-from znoded.status.load.rows import MEASURES, ZERO, Counts, Key, add_to, thinned, total
+from znoded.status.cluster_survey import ClusterSurvey
+from znoded.status.load.recording import ANY, MAX_INTERVAL_S, PATH_BYTES, login_of
+from znoded.status.load.rows import MEASURES, ZERO, Counts, add_to, total
 from znoded.tree.acl import SUPER
-from znoded.tree.paths import check_path, nearest
+from znoded.tree.paths import nearest
 from znoded.tree.tree import Tree
 
 INTERVAL_MS = 2000
@@ -30,34 +26,16 @@ MIN_INTERVAL_MS = 1
 ROWS, MAX_ROWS = 20, 1000
 #: The default order: by reads, writes and events together.
 ALL = "all"
-#: The rows of all processes together that one report is made of.
-MERGED_ROWS = 4000
-#: Callers that come within this time ask the same questions, and so share the answers.
-SHARED_S = 0.05
-#: A process that has measured this much longer than was asked for has its counts scaled down.
-TOLERANCE = 1.1
 
 K = TypeVar("K")
 
 
-class _Client(NamedTuple):
-    """One of the native API has neither session nor port."""
-
-    process: str
-    session_id: int
-    host: str
-    port: int
-    login: str
-
-
 class LoadReports:
-    """Keeps nothing between two reports."""
+    """Shows each caller its part of a measurement."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
-        self._survey = survey
-        self._name = secrets.token_hex(4)
-        self._random = Random()
+        self._measurements = Measurements(survey, reads.clock)
 
     async def report(self, call: Call) -> Answer:
         """Counts are for the interval. Each list has the first `limit` rows in the order of `sort`."""
@@ -70,19 +48,19 @@ class LoadReports:
         if sort not in (ALL, *MEASURES):
             raise bad_request(f"sort must be one of {', '.join((ALL, *MEASURES))}", field="sort")
         viewer = call.viewer
-        rows, processes = await self._measure(interval_ms / 1000, top)
+        rows, processes = await self._measurements.join(interval_ms / 1000, top)
         sees_all = SUPER in viewer.identities
         if not sees_all:
             await self._reads.barrier(is_serializable=call.is_serializable)  # the ACLs must be the present ones
         shown = (lambda path: path) if sees_all else _Sight(self._reads.tree, viewer).shown
         if top != b"/" and shown(top) != top:
             rows = {}  # even a sum would tell what exists there
-            processes = [process | _figures(ZERO) for process in processes]
+            processes = [process._replace(counts=ZERO) for process in processes]
         paths: dict[bytes, Counts] = {}
-        clients: dict[_Client, Counts] = {}
+        clients: dict[NamedClient, Counts] = {}
         hidden: list[Counts] = []
         own_login = login_of(viewer.identities)
-        for (client, path), counts in thinned(rows, MERGED_ROWS, self._random).items():
+        for (client, path), counts in rows.items():
             if (seen := shown(path)) is None:
                 hidden.append(counts)
                 continue
@@ -100,28 +78,10 @@ class LoadReports:
             ],
             "clients": [{**_named(client), **_figures(counts)} for client, counts in _first(clients, sort, limit)],
             "hidden": _figures(total(hidden)) if hidden else None,
-            "processes": processes,
+            "processes": [
+                {"name": each.name, "error": each.error or None, **_figures(each.counts)} for each in processes
+            ],
         }
-
-    async def _measure(self, interval_s: float, top: bytes) -> tuple[dict[Key, Counts], list[Answer]]:
-        mark = f"{self._name}-{int(self._reads.clock.seconds() / SHARED_S)}-{interval_s}"
-        # Not awaited: a process that is silent must not lengthen the interval of the others.
-        Deferred.fromCoroutine(self._survey.ask(TOPIC, {"mark": mark, "interval_s": interval_s}))
-        await self._reads.pause(interval_s)
-        rows: dict[Key, Counts] = {}
-        processes = []
-        for reply in await self._survey.ask(TOPIC, {"since": mark, "path": top.decode()}):
-            error = reply.error or ("" if reply.answer else "was not there when the interval began")
-            own: dict[Key, Counts] = {}
-            if not error:
-                try:
-                    own = _rows_of(reply, interval_s, top)
-                except (ValueError, TypeError, LookupError, AttributeError, OverflowError):
-                    error = "gave an answer that cannot be read"
-            for key, counts in own.items():
-                add_to(rows, key, counts)
-            processes.append({"name": reply.name, "error": error or None, **_figures(total(list(own.values())))})
-        return rows, processes
 
 
 class _Sight:
@@ -145,32 +105,14 @@ class _Sight:
         return path if found == path else found.rstrip(b"/") + b"/" + ANY
 
 
-def _rows_of(reply: Reply, interval_s: float, top: bytes) -> dict[Key, Counts]:
-    """A path that no znode can have counts as none. Raises whatever a malformed answer causes."""
-    seconds = float(reply.answer["seconds"])
-    scale = interval_s / seconds if seconds > interval_s * TOLERANCE + SHARED_S else 1
-    clients = [
-        _Client(reply.name, int(session_id), str(host), int(port), str(login))
-        for session_id, host, port, login in reply.answer["clients"]
-    ]
-    rows: dict[Key, Counts] = {}
-    for index, text, *numbers in reply.answer["rows"]:
-        path, counts = text.encode(), tuple(float(number) * scale for number in numbers)
-        if len(counts) != len(MEASURES) or not all(isfinite(count) and 0 <= count < 1e18 for count in counts):
-            raise ValueError(counts)
-        is_valid = check_path(path) and (path + b"/").startswith(top.rstrip(b"/") + b"/")
-        add_to(rows, (clients[index], path if is_valid else b""), counts)
-    return rows
-
-
-def _for_others(client: _Client, own_login: str) -> _Client:
+def _for_others(client: NamedClient, own_login: str) -> NamedClient:
     """`/sessions` shows anybody the address of a session, and nothing shows a login or who calls the API."""
     if client.login and client.login == own_login:
         return client
     return client._replace(login="", host=client.host if client.session_id else "")
 
 
-def _named(client: _Client) -> Answer:
+def _named(client: NamedClient) -> Answer:
     host = f"[{client.host}]" if ":" in client.host and client.port else client.host
     return {
         "session": session_text(client.session_id) if client.session_id else None,

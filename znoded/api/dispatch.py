@@ -21,6 +21,7 @@ from znoded.api.connections import ApiRequest
 from znoded.api.identity import identities_of
 from znoded.api.items import Fields, with_text
 from znoded.api.lines import Form, line
+from znoded.api.load import Caller, observe, observe_range
 from znoded.api.lock_operations import LockOperations
 from znoded.api.observers import LeaderStream
 from znoded.api.operations import Operations
@@ -129,8 +130,9 @@ class Api(Resource):
 
     async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
         """Carry it out and answer. It is cancelled when its client is gone, or the member stops."""
-        act = self._acts[operation]
+        act, load, caller = self._acts[operation], self._backend.state.load, Caller(request.channel.host, identities)
         try:
+            observe(load, caller, operation, asked)
             if self._backend.tree.tenants is not None:
                 self._backend.tenants.charge(operation, asked, identities)
             if operation in STREAMS:
@@ -141,7 +143,10 @@ class Api(Resource):
                     self._backend.tenants.charge_root_range(answer["items"], identities)
                 if asked.get("with_text"):
                     answer = with_text(answer)
-                request.reply(200, json.dumps(answer).encode() + b"\n")
+                body = json.dumps(answer).encode() + b"\n"
+                if operation == "range":
+                    observe_range(load, caller, asked, len(body))
+                request.reply(200, body)
             self._count(operation, SUCCESS)
             return
         except errors.ApiError as refusal:
@@ -181,7 +186,9 @@ class Api(Resource):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
         form = form_of(request, asked)
         self._backend.tenants.count_stream(path, request.on_end)
-        self._begin(request, form, WatchStream(self._feed, form, path, "prefix" in asked, after, identities))
+        self._begin(
+            request, identities, form, WatchStream(self._feed, form, path, "prefix" in asked, after, identities)
+        )
 
     async def _observe(self, request: Call, asked: Fields, identities: Identities) -> None:
         election = asked["election"].encode()
@@ -190,9 +197,10 @@ class Api(Resource):
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
         self._backend.tenants.count_stream(election, request.on_end)
-        self._begin(request, form, LeaderStream(self._feed, self._locks, form, election, identities))
+        self._begin(request, identities, form, LeaderStream(self._feed, self._locks, form, election, identities))
 
-    def _begin(self, request: Call, form: Form, stream: Stream) -> None:
+    def _begin(self, request: Call, identities: Identities, form: Form, stream: Stream) -> None:
+        stream.caller = Caller(request.channel.host, identities)
         request.on_end(stream.end)
         request.interrupt = lambda: stream.end(errors.stopping())
         request.begin(form, stream, self._feed.unread)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -94,6 +95,12 @@ class Group:
             if not stream.is_blocked:
                 write_later(stream)
 
+    def count_events(self, paths: Iterable[bytes]) -> None:
+        """Each stream is told of these, which `znoded top` shows."""
+        load = self._feed.backend.state.load
+        if load.recording.slices:
+            load.events(list(paths), [stream.caller for stream in self.streams])
+
     def _drop_first(self) -> None:
         _, encoded = self._lines.popleft()
         self._feed.unread.release(encoded)
@@ -155,6 +162,7 @@ class ChangeGroup(Group):
         encoded = revision.line(self.form, changes, self.identities)
         if encoded is not None:
             self.append(revision.revision, encoded)
+            self.count_events(change.path for change in changes)
 
     def catch_up(self) -> None:
         """Each stream looks for itself what it missed; or hears that it is not known any more."""

@@ -62,6 +62,7 @@ class LeaderGroup(Group):
         if self._told != before:
             self.current = encoded
             self.append(position, encoded)
+            self.count_events([self.path])
 
     def _line(self, first: Contender | None, position: int) -> bytes:
         leader = None

@@ -8,6 +8,7 @@ from znoded.api import errors
 from znoded.api.feed import Feed
 from znoded.api.groups import ChangeGroup, Group
 from znoded.api.lines import ADDRESS_SCHEME, Form, line
+from znoded.api.load import Caller
 from znoded.api.waiting import RETRY_S
 from znoded.tree.acl import Identities
 
@@ -38,6 +39,7 @@ class Stream:
         self._sink: Any = None
         self._group: Group | None = None
         self._key: object = None
+        self.caller = Caller("", ())
         self.is_ready = False
         #: Where the client is: it has all lines of its group before this one, ..
         self.next_line = 0

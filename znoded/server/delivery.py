@@ -107,13 +107,15 @@ class Delivery:
         lagging = self._flusher.lagging
         auditor = self.auditor
         sampler = state.load.commands
+        gap = sampler.gap
         for command in commands:
             if lagging:
                 self._catch_up(command)
             session_id, attach, sequence, error, body = next(applied)
-            sampler.gap -= 1
-            if sampler.gap <= 0:
+            gap -= 1
+            if not gap:
                 state.load.command(command, self._client_of(session_id, attach, error))
+                gap = sampler.gap
             if auditor is not None:
                 auditor.applied(command, error, body)
             if watchers:
@@ -122,7 +124,7 @@ class Delivery:
             events.clear()
             if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
                 if tree.migration is not migration:
-                    return  # one has begun, and the rest is applied by its rules
+                    break  # one has begun, and the rest is applied by its rules
                 continue
             live = find(session_id)
             if live is None or live.attach != attach:
@@ -152,6 +154,7 @@ class Delivery:
                     answer_waiting(connection)
                 except Exception:
                     self._flusher.failed(connection)
+        sampler.gap = gap
 
     def _client_of(self, session_id: int, attach: int, error: int) -> ClientConnection | None:
         """Who sent a command to this process, unless it is a repetition. The native API counts its own clients."""

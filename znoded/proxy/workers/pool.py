@@ -217,7 +217,7 @@ class Pool:
         match message:
             case Heartbeat(serves, reports):
                 for server, report in zip(self._servers, reports, strict=True):
-                    server.clients.reports[child.number] = report
+                    server.clients.reported(child.number, report)
                 if any(serves) and self._serves_all(child):
                     self._slots[child.number - 1].is_new = False
                     self.ports.resume()

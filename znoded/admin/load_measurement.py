@@ -1,0 +1,116 @@
+"""Has every process of the cluster record its load for an interval, and merges what they answer."""
+
+from __future__ import annotations
+
+import secrets
+from math import isfinite
+from random import Random
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
+
+from znoded.net.reactor_types import Reactor
+from znoded.status.cluster_survey import ClusterSurvey, Reply
+from znoded.status.load.recording import MIN_SLICE_S, TOPIC
+from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned, total
+from znoded.tree.paths import check_path
+
+#: The rows of all processes together that a measurement keeps.
+MERGED_ROWS = 4000
+#: A caller joins a measurement that began this recently, if that is in its first half. Live viewers then stay in step.
+JOIN_S = 0.5
+#: A process that has measured this much longer, as when another was slow to answer, has its counts scaled down.
+TOLERANCE = 1.1
+
+
+class NamedClient(NamedTuple):
+    """One of the native API has neither session nor port."""
+
+    process: str
+    session_id: int
+    host: str
+    port: int
+    login: str
+
+
+class Process(NamedTuple):
+    """`error` is empty if it has answered."""
+
+    name: str
+    error: str
+    counts: Counts
+
+
+class Measured(NamedTuple):
+    """The rows are by `NamedClient` and path. Callers share them, so nobody may change them."""
+
+    rows: dict[Key, Counts]
+    processes: list[Process]
+
+
+class Measurements:
+    """Callers that ask for the same at about the same time share one."""
+
+    def __init__(self, survey: ClusterSurvey, reactor: Reactor) -> None:
+        self._survey = survey
+        self._reactor = reactor
+        self._random = Random()
+        #: The latest one under way for an interval and a path: when it began, and who waits for it.
+        self._latest: dict[tuple[float, bytes], tuple[float, list[Deferred[Measured]]]] = {}
+
+    def join(self, interval_s: float, top: bytes) -> Deferred[Measured]:
+        """The load at and below `top`."""
+        key, now_s = (interval_s, top), self._reactor.seconds()
+        done: Deferred[Measured] = Deferred()
+        if key in self._latest and 0 <= now_s - self._latest[key][0] < min(JOIN_S, interval_s / 2):
+            self._latest[key][1].append(done)
+            return done
+        begun = self._latest[key] = now_s, [done]
+
+        def deliver(result: Measured | Failure) -> None:
+            if self._latest.get(key) is begun:
+                del self._latest[key]
+            for caller in begun[1]:
+                caller.callback(result)
+
+        Deferred.fromCoroutine(self._measure(interval_s, top)).addBoth(deliver)
+        return done
+
+    async def _measure(self, interval_s: float, top: bytes) -> Measured:
+        mark = secrets.token_hex(8)
+        await self._survey.ask(TOPIC, {"mark": mark, "interval_s": interval_s})
+        await deferLater(self._reactor, interval_s)
+        rows: dict[Key, Counts] = {}
+        processes = []
+        for reply in await self._survey.ask(TOPIC, {"since": mark, "path": top.decode()}):
+            error = reply.error or ("" if reply.answer else "missed the start of the interval")
+            own: dict[Key, Counts] = {}
+            if not error:
+                try:
+                    own = _rows_of(reply, interval_s, top)
+                except (ValueError, TypeError, LookupError, AttributeError, OverflowError):
+                    error = "gave an answer that cannot be read"
+            for key, counts in own.items():
+                add_to(rows, key, counts)
+            processes.append(Process(reply.name, error, total(list(own.values()))))
+        return Measured(thinned(rows, MERGED_ROWS, self._random), processes)
+
+
+def _rows_of(reply: Reply, interval_s: float, top: bytes) -> dict[Key, Counts]:
+    """A path that no znode can have counts as none. Raises whatever a malformed answer causes."""
+    seconds = float(reply.answer["seconds"])
+    scale = interval_s / seconds if seconds > interval_s * TOLERANCE + MIN_SLICE_S else 1
+    clients = [
+        NamedClient(reply.name, int(session_id), str(host), int(port), str(login))
+        for session_id, host, port, login in reply.answer["clients"]
+    ]
+    rows: dict[Key, Counts] = {}
+    for index, text, *numbers in reply.answer["rows"]:
+        path, counts = text.encode(), tuple(float(number) * scale for number in numbers)
+        if len(counts) != len(MEASURES) or not all(isfinite(count) and 0 <= count < 1e18 for count in counts):
+            raise ValueError(counts)
+        is_valid = check_path(path) and (path + b"/").startswith(top.rstrip(b"/") + b"/")
+        add_to(rows, (clients[index], path if is_valid else b""), counts)
+    return rows
