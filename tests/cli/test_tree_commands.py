@@ -45,6 +45,29 @@ class TestOnZnoded(TreeCommands):
         assert "hidden by ACLs" in znoded.fails("history", "/p/secret")
         assert "give --admin" in Znoded(chrooted).fails("get", "/p", "--at", then)
 
+    def test_a_subtrees_changes_and_their_authors(self, server, chrooted):
+        znoded, operator = Znoded(chrooted, server.admin_port), ("--data-dir", server.data_dir)
+        for number in range(6):
+            znoded.ok("create", "--parents", f"/p/\u202e{number}")
+        with connected(chrooted) as client:
+            client.add_auth("digest", "\x1b[2Jeve:pw")
+            client.delete("/p", recursive=True)
+        newest, *others = (line.split("\t") for line in znoded.ok("history", "-r", "/p", *operator).splitlines())
+        whole = int(newest[0]) - 1
+        assert newest[2:6] == ["deleted", "/p", "-", f"7 znodes, all there at revision {whole}"]
+        assert newest[6].startswith("digest:\\x1b[2Jeve 127.0.0.1 0x")
+        assert (others[0][3], others[0][6].split()[0], len(others)) == ("/p/\\u202e5", "anonymous", 7)
+        assert len(znoded.json("ls", "/p", "--at", whole)) == 6
+        assert len(znoded.json("history", "-r", "/p", "--no-fold")) == 14
+        assert "  by digest:" in znoded.ok("history", "-r", "/p", "-n", 1, "--diff", *operator)
+        for options in [], ["-r"], ["--diff"], ["--json"]:
+            shown = znoded("history", "/p", *options, terminal=True)
+            assert ("eve" in shown.out, "only operators" in shown.err) == (False, True)
+        assert "no such znode" in znoded.fails("ls", "/p", "--at", "now")
+        assert "the history reaches back to 20" in znoded.fails("ls", "/p", "--at", "2 days ago")
+        assert "in the future" in znoded.fails("ls", "/p", "--at", "2999-01-01")
+        assert znoded("ls", "/p", "--at", "soon").status == 2
+
     def test_sasl(self, znoded):
         znoded.ok("create", "/b", "x", "--acl", "sasl:bob:cdrwa")
         assert znoded.ok("get", "/b", "--auth", "sasl:bob:secret") == "x"

@@ -45,6 +45,7 @@ class State(NamedTuple):
     session_numbers: dict[int, int]
     voter_memory: dict[int, int]
     overhead_bytes: int
+    level: int
 
     @classmethod
     def of(cls, tree: Tree) -> State:
@@ -65,6 +66,7 @@ class State(NamedTuple):
             dict(tree.session_numbers),
             tree.voter_memory,
             tree.overhead_bytes,
+            tree.level,
         )
 
 

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
+from tests.simulation.authors import check_authors
 from tests.simulation.calls import Call, check_read
 from tests.simulation.client import REGISTERS, Client
 from tests.simulation.clocks import Clocks
@@ -591,6 +592,7 @@ class Simulation:
         oldest = max(tree.history.oldest for tree in trees)  # each drops its history in its own time
         states = [state(tree, oldest) for tree in trees]
         require(all(each == states[0] for each in states), "S5", "members that have applied the same differ")
+        self.reached["author checked"] += sum(check_authors(tree, self.reference) for tree in trees)
         self.proxies.check_end(self._running()[0])
         for path in REGISTERS:
             self._check_linearizable(path)

@@ -20,6 +20,7 @@ from kazoo.retry import KazooRetry
 from kazoo.security import make_digest_acl
 
 from tests.cell_processes import CellProcesses
+from tests.cli.running import Znoded
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
@@ -132,6 +133,10 @@ def test_directory_of_a_killed_standalone_member_opens_whole(old_server: ServerP
         old_server.start()
         stored.check(old_server.address, api_port)
         check_session_goes_on(client, stored)
+        client.set("/app/config", b"new")
+    history = Znoded(admin_port=old_server.admin_port).ok("history", "-r", "/app", "--data-dir", old_server.data_dir)
+    authors = {row[5]: row[6] for row in (line.split("\t") for line in history.splitlines())}
+    assert (authors["early"], authors["new"]) == ("unknown", f"digest:ann 127.0.0.1 {stored.session_id:#x}")
 
 
 def test_directories_of_a_killed_cluster_open_whole(old_cluster: CellProcesses, api_port: int) -> None:

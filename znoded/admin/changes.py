@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from znoded.admin.sessions import session_text
 from znoded.admin.znodes import version_fields
 from znoded.http.reads import Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
 from znoded.net.wall_clock import wall_ms
+from znoded.tree.acl import Identities
+from znoded.tree.history.authors import decode_author
 from znoded.tree.history.block import Block, ChangeKind
 from znoded.tree.history.history import PastNode
 from znoded.tree.history.search import NEWEST
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
+from znoded.tree.tree import Tree
 
 PAGE_CHANGES = 100
 PAGE_CHANGES_MOST = 1_000
@@ -53,7 +57,9 @@ class Changes:
         self._reads.require_role(path, identities)
         history, revision = tree.history, tree.zxid
         oldest = max(history.oldest, tree.moves.oldest_revision(path))
-        page = _Page(path, partial(may_read_version, tree, identities=identities), before or revision + 1, limit)
+        page = _Page(
+            path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
+        )
         with history_errors():
             touches = history.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
@@ -75,9 +81,12 @@ class Changes:
 class _Page:
     """One page of a znode's changes, newest first. It ends between two revisions."""
 
-    def __init__(self, path: bytes, may_read: Callable[[PastNode], bool], before: int, limit: int) -> None:
+    def __init__(
+        self, path: bytes, may_see: Callable[[Block, int], bool], before: int, limit: int, is_operator: bool
+    ) -> None:
         self._path = path
-        self._may_read = may_read
+        self._may_see = may_see
+        self._is_operator = is_operator
         self._limit = limit
         self._size_bytes = 0
         self._first_before = before
@@ -99,17 +108,42 @@ class _Page:
                 self.is_full = True
                 return
             self.before = block.revisions[place]
-            previous, current = block.before(place), block.after(place)
-            if not all(self._may_read(PastNode(self._path, node, block.acl(place))) for node in (previous, current)):
+            if not self._may_see(block, place):
                 self.hidden += 1
                 continue
-            self._size_bytes += len(previous) + len(current)
-            self.changes.append(
-                {
-                    "revision": self.before,
-                    "kind": ChangeKind(block.kinds[place]).name.lower(),
-                    "time_ms": block.time_ms(place),
-                    "previous": version_fields(previous) if previous else None,
-                    "current": version_fields(current) if current else None,
-                }
-            )
+            self._size_bytes += len(block.before(place)) + len(block.after(place))
+            self.changes.append(change_fields(block, place, self._is_operator))
+
+
+def may_see(tree: Tree, block: Block, place: int, identities: Identities) -> bool:
+    """Whether these identities may read a znode as it was before a change, and after it."""
+    path, acl = block.paths[place], block.acl(place)
+    if acl is None and path not in tree.acls:
+        return tree.roles_let_read(path, identities)
+    versions = block.before(place), block.after(place)
+    return all(may_read_version(tree, PastNode(path, node, acl), identities) for node in versions)
+
+
+def change_fields(block: Block, place: int, is_operator: bool) -> Answer:
+    """A change in JSON."""
+    previous, current = block.before(place), block.after(place)
+    return {
+        "revision": block.revisions[place],
+        "kind": ChangeKind(block.kinds[place]).name.lower(),
+        "time_ms": block.time_ms(place),
+        "previous": version_fields(previous) if previous else None,
+        "current": version_fields(current) if current else None,
+        "author": author_fields(block.author(place), is_operator),
+    }
+
+
+def author_fields(stored: bytes, is_operator: bool) -> Answer | None:
+    """None if the author is unknown. Only operators learn more than the cause: nothing else tells who wrote a znode."""
+    author = decode_author(stored)
+    if author is None:
+        return None
+    fields: Answer = {"cause": author.cause.name.lower()}
+    if is_operator:
+        session = session_text(author.session_id) if author.session_id else None
+        fields |= {"session": session, "logins": author.logins, "address": author.address}
+    return fields

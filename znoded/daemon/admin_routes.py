@@ -16,6 +16,7 @@ from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.sizes import SubtreeSizes
 from znoded.admin.status import LookAtReadiness, Status
+from znoded.admin.subtree_changes import SubtreeChanges
 from znoded.admin.ui.cluster import ClusterView
 from znoded.admin.ui.locks import LockViews
 from znoded.admin.ui.page import Page
@@ -62,6 +63,7 @@ ROUTES = (
     Route("GET", "/znode/children", Znodes.children, CLIENT, ALL),
     Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
     Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
+    Route("GET", "/znode/changes", SubtreeChanges.page, CLIENT, ALL),
     Route("GET", "/load", LoadReports.report, CLIENT, ALL),
     Route("GET", "/znode/sizes", SubtreeSizes.sizes, CLIENT, ALL),
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
@@ -145,6 +147,7 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
         Changes(reads),
+        SubtreeChanges(reads),
         SubtreeSizes(reads),
         Sessions(
             reads,

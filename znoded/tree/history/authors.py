@@ -1,7 +1,7 @@
 """Who or what made a change.
 
 An author is stored as a byte for the cause, the session id or 0, and a vector of identities or nothing. It is empty
-where it is unknown: versions before 0.5 kept none.
+where it is unknown: none is stored below feature level 5.
 """
 
 from __future__ import annotations

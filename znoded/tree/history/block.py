@@ -5,10 +5,8 @@ packed  int count, int length of the paths, int length of the ACLs
         shorts: 0 or the place of an ACL in the list, nothing if there are none · paths with NULs between them
         ACLs, each as int length and vector of entries · 32 bytes for each creation and deletion
         znodes before · znodes after, each of which may be left out if the next change of its path has it
-        since 0.5: short count of authors, short count of lifetimes · authors, each as int length and bytes
+        from level 5: short count of authors, short count of lifetimes · authors, each as int length and bytes
         shorts: the place of each change's author, nothing if there is one · each lifetime as short place and long
-
-Earlier versions ignore what follows the znodes, so that they read these blocks too.
 """
 
 from __future__ import annotations
@@ -103,8 +101,8 @@ class Block:
         self._block_acls, self._parent_ends, self._authors, self._lifetimes = others
         self.kinds = bytes(kinds)
 
-    def pack(self) -> bytes:
-        """The packed form."""
+    def pack(self, with_authors: bool = True) -> bytes:
+        """The packed form. Lifetimes are kept together with the authors."""
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", b"") if acls.count(None) == count else _pack_acls(acls)
@@ -113,7 +111,7 @@ class Block:
         columns = longs(*self.revisions), longs(*self._times), struct.Struct(f">{2 * count}I").pack(*map(len, nodes))
         head = _HEAD.pack(count, len(paths), len(acl_list))
         parent_ends = filter(None, self._parent_ends)
-        authors = _pack_authors(self._authors, self._lifetimes)
+        authors = _pack_authors(self._authors, self._lifetimes) if with_authors else b""
         return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes, authors])
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:

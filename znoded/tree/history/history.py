@@ -14,6 +14,7 @@ from itertools import chain, groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
+from znoded.feature_level import Level
 from znoded.jute.ops import Perm
 from znoded.tree.acl import Acls, Identities, allowed
 from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
@@ -118,7 +119,7 @@ class History(HistorySearch):
     def __init__(
         self, tree: Tree, limit_bytes: int, retention_ms: int, pulse: Callable[[], None], read_stored: ReadStored
     ) -> None:
-        super().__init__(limit_bytes, retention_ms, pulse, read_stored)
+        super().__init__(limit_bytes, retention_ms, pulse, read_stored, lambda: tree.level >= Level.HEALING)
         self._tree = tree
         self.memory_bytes = tree.options.history_memory_bytes
         #: No ACL has changed after this revision.

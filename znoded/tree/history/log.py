@@ -90,10 +90,18 @@ def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
 class HistoryLog:
     """All changes after the revision `oldest`, at most about `limit_bytes` of them."""
 
-    def __init__(self, limit_bytes: int, retention_ms: int, pulse: Callable[[], None], read_stored: ReadStored) -> None:
+    def __init__(
+        self,
+        limit_bytes: int,
+        retention_ms: int,
+        pulse: Callable[[], None],
+        read_stored: ReadStored,
+        keeps_authors: Callable[[], bool],
+    ) -> None:
         #: Called for each block that is packed: one revision can have very many.
         self.pulse = pulse
         self.read_stored = read_stored
+        self.keeps_authors = keeps_authors
         self._limit_bytes = limit_bytes
         self._retention_ms = retention_ms
         #: The blocks in memory take so much at most, however far the checkpoint is behind: then the oldest changes go.
@@ -158,7 +166,7 @@ class HistoryLog:
     def _close_newest(self) -> None:
         """Pack the newest changes."""
         for key, block in self._newest_blocks():
-            self._append(key, block.pack(), block)
+            self._append(key, block.pack(self.keeps_authors()), block)
         self._newest.clear()
         self._newest_bytes = 0
         self.compact()
@@ -293,7 +301,7 @@ class HistoryLog:
             (block.key, memoryview(block.checksummed)[CHECKSUM_BYTES:]) for block in self._tail
         ]
         if self._newest:
-            blocks += [(key, block.pack()) for key, block in self._newest_blocks()]
+            blocks += [(key, block.pack(self.keeps_authors())) for key, block in self._newest_blocks()]
         return list(self._stored), blocks
 
     def restore(self) -> None:
@@ -324,7 +332,7 @@ class HistoryLog:
             for key, block in self._newest_blocks():
                 self._tail_keys[key] = False  # it may be another block when there are more
                 if self._newest_stored > before:
-                    taken[key] = block.pack()
+                    taken[key] = block.pack(self.keeps_authors())
         self._deleted_in_flight = [key for key in keys if key not in self._tail_keys]
         return taken | dict.fromkeys(self._deleted_in_flight)
 

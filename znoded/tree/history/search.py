@@ -9,7 +9,7 @@ from itertools import chain, takewhile
 
 from znoded.tree.history.block import SEPARATOR, Block, PackedBlock
 from znoded.tree.history.log import BLOCK_BYTES, HistoryLog, TailBlock
-from znoded.tree.history.segment import CHANGED, Segment, Touch, Unreadable
+from znoded.tree.history.segment import CHANGED, Segment, Touch, Unreadable, first_revision
 
 #: Unpacked blocks that are kept for the next reader: neighbours are asked for together.
 UNPACKED_BLOCKS = 16
@@ -77,6 +77,32 @@ class HistorySearch(HistoryLog):
         if self._newest:
             found.append(NEWEST)
         return found if size_bytes <= bytes_most else None
+
+    def newest_first(self, path: bytes, before: int) -> Iterator[Block | None]:
+        """The blocks that may touch `path` or what is below it before a revision. None comes after each search.
+
+        Others may have their turn between two items: it ends where the history has been dropped meanwhile.
+        """
+        below, stored, tail = path.rstrip(b"/"), list(self._stored), list(self._tail)
+        if self._newest:
+            yield self._of_newest()
+        needles = SEPARATOR + below + SEPARATOR, SEPARATOR + below + b"/"
+        for block in reversed(tail):
+            if block.last_revision > self.oldest and first_revision(block.key) < before:
+                yield self.block(block.key) if any(needle in block.touched for needle in needles) else None
+        for segment in reversed(stored):
+            if segment.last_revision > self.oldest and first_revision(segment.key) < before:
+                for key in sorted(segment.blocks_about(below, self.read_stored), reverse=True):
+                    if segment.last_revision > self.oldest and first_revision(key) < before:
+                        yield self._stored_block(key)
+                yield None
+
+    def author_at(self, revision: int) -> bytes | None:
+        """The author of a revision's changes; None if none of them is kept."""
+        for block in self.blocks_after(revision - 1):
+            if (place := block.first_after(revision - 1)) < len(block.kinds):
+                return block.author(place) if block.revisions[place] == revision else None
+        return None
 
     def touches(self, low: bytes, high: bytes, revision: int) -> list[Iterator[Touch]]:
         """Who of the paths from `low` on and below `high` is touched after `revision`, and maybe before.

@@ -1,0 +1,179 @@
+"""GET /znode/changes and /znode/revision, on a tree without a server."""
+
+import random
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+from twisted.internet.task import Clock
+
+from tests.admin.harness import SUPER, Admin
+from tests.tree.past import kept, store
+from tests.tree.world import EPHEMERAL, OPEN, only
+from znoded.admin import changes, subtree_changes
+from znoded.admin.changes import Changes
+from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
+from znoded.feature_level import Level
+from znoded.http.reads import Reads
+from znoded.tree.acl import digest_id
+
+ANN = (b"digest", digest_id(b"ann:pw"))
+PRIVATE = only(*ANN)
+
+
+@pytest.fixture
+def house():
+    house, _, checkpoint = kept()
+    house.checkpoint, house.tree.level = checkpoint, Level.HEALING
+    house.tree.history.block_changes, house.tree.history.segment_bytes = 8, 8000
+    house.ann, house.bob = house.session(1, ANN), house.session(2)
+    clock = Clock()
+    reads = Reads(house.tree, SimpleNamespace(serving=True, turns_clients_away=False), None, clock)
+
+    def settle():
+        while any(call.getTime() <= clock.seconds() for call in clock.getDelayedCalls()):
+            clock.advance(0)
+
+    house.admin = Admin(Changes(reads), SubtreeChanges(reads), clock=clock, settle=settle)
+    return house
+
+
+def listed(house, path="/", user=SUPER, **query):
+    found = []
+    while True:
+        text = "&".join(f"{key}={value}" for key, value in query.items())
+        status, page = house.admin.json(f"/znode/changes?path={path}&{text}", user=user)
+        assert status == 200, page
+        found += page["changes"]
+        if page["next"] is None:
+            return found
+        query["cursor"] = page["next"]
+
+
+def lines(found):
+    return [(each["kind"], each["path"], each["count"]) for each in found]
+
+
+def fill(client, parent, count, **options):
+    client.create(parent)
+    return [client.create(b"%s/n%d" % (parent, number), **options) for number in range(count)]
+
+
+@pytest.mark.parametrize("limit", [1, 7, 100])
+def test_a_mass_deletion_is_one_entry_whatever_is_written_meanwhile(house, limit):
+    house.bob.create(b"/app")
+    house.bob.create(b"/application")
+    paths = fill(house.bob, b"/app/jobs", 60)
+    whole = house.tree.zxid
+    for number, path in enumerate([*paths, b"/app/jobs"]):
+        house.ann.delete(path)
+        (house.ann, house.bob)[number % 2].set(b"/app")
+        house.bob.set(b"/application")
+        if number == 30:
+            house.now_ms += MAX_PAUSE_MS - 100
+            store(house, house.checkpoint)
+    found = listed(house, "/app", limit=limit)
+    (folded,) = [each for each in found if each["kind"] == "deleted"]
+    assert (folded["path"], folded["count"], folded["revision"]) == ("/app/jobs", 61, whole + 1)
+    assert folded["author"] == {"cause": "client", "session": "0x1", "logins": ["digest:ann"], "address": "127.0.0.1"}
+    assert Counter(each["kind"] for each in found) == {"deleted": 1, "data_changed": 61, "created": 62}
+    assert len(listed(house, "/app", limit=limit, fold="false")) == 61 + 61 + 62
+
+
+def test_what_is_not_one_mass_deletion(house):
+    paths = fill(house.bob, b"/q", 20)
+    for number, path in enumerate(paths):
+        if number == 5:
+            house.now_ms += MAX_PAUSE_MS + 1
+        elif number == 10:
+            house.ann.create(b"/q/new")
+        (house.bob if number >= 16 else house.ann).delete(path)
+    assert lines(listed(house, "/q"))[:8] == [
+        *(("deleted", f"/q/n{number}", 1) for number in (19, 18, 17, 16)),
+        ("deleted", "/q", 6),
+        ("created", "/q/new", 1),
+        ("deleted", "/q", 5),
+        ("deleted", "/q", 5),
+    ]
+
+
+@pytest.mark.parametrize(("seed", "writers", "completed"), [(0, 3, 64), (1, 20, 64), (2, 3, 2), (3, 20, 4)])
+def test_pages_of_any_size_count_each_change_once(house, monkeypatch, seed, writers, completed):
+    monkeypatch.setattr(subtree_changes, "MAX_COMPLETED", completed)
+    chance = random.Random(seed)
+    clients = [house.session(10 + number) for number in range(writers)]
+    paths = fill(house.bob, b"/q", 200)
+    fill(house.ann, b"/e", 25, flags=EPHEMERAL)
+    for number, path in enumerate(paths):
+        chance.choice(clients).delete(path)
+        if chance.random() < 0.1:
+            chance.choice(clients).create(path)
+        if number == 100:
+            house.expire(house.ann)
+            store(house, house.checkpoint)
+    everything = house.tree.history.changes(0, house.tree.zxid, 10**6)
+    for limit, fold in (3, "true"), (40, "true"), (90, "true"), (9, "false"):
+        found = listed(house, limit=limit, fold=fold)
+        counts = Counter()
+        for each in found:
+            counts[each["kind"]] += each["count"]
+        assert counts == Counter(each.kind.name.lower() for each in everything)
+        if completed > writers:
+            assert (("deleted", "/e", 25) in lines(found)) == (fold == "true")
+    assert [(each["revision"], each["path"]) for each in found] == [
+        (each.revision, each.path.decode()) for each in reversed(everything)
+    ]
+
+
+@pytest.mark.parametrize("limit", [1, 100])
+@pytest.mark.parametrize("remembered", [2, 1000])
+def test_a_viewer_sees_only_what_it_could_have_found(house, monkeypatch, limit, remembered):
+    monkeypatch.setattr(subtree_changes, "MAX_PARENTS", remembered)
+    ann = house.ann
+    for path, acl in [(b"/a", OPEN), (b"/a/gone", PRIVATE), (b"/a/opened", PRIVATE), (b"/a/closed", OPEN)]:
+        ann.create(path, acl=acl)
+    for path in b"/a/gone/x", b"/a/gone/x/y", b"/a/opened/early", b"/a/closed/x", b"/a/open", b"/a/open/x":
+        ann.create(path)
+    for path in b"/a/gone/x/y", b"/a/gone/x", b"/a/gone", b"/a/opened/early", b"/a/open/x", b"/a/open":
+        ann.delete(path)
+    ann.set_acl(b"/a/opened", OPEN)
+    ann.set_acl(b"/a/closed", PRIVATE)
+    ann.create(b"/a/opened/late")
+    ann.create(b"/a/gone", b"another")
+    found = listed(house, "/a", user="", limit=limit)
+    assert [each["path"] for each in found] == [
+        *("/a/gone", "/a/opened/late", "/a/open", "/a/open/x", "/a/open/x", "/a/open", "/a")
+    ]
+    assert {str(each["author"]) for each in found} == {"{'cause': 'client'}"}
+    assert house.admin.json("/znode/changes?path=/a")[1]["has_hidden"] is True
+    assert house.admin.json("/znode/changes?path=/a", user="ann:pw")[1]["has_hidden"] is False
+    assert lines(listed(house, "/a", user="ann:pw")) == lines(listed(house, "/a"))
+    for route in "history", "changes":
+        assert "digest" not in house.admin.text(f"/znode/{route}?path=/a", user="ann:pw")[1]
+        assert "digest:ann" in house.admin.text(f"/znode/{route}?path=/a", user=SUPER)[1]
+
+
+@pytest.mark.parametrize("cursor", ["x", "1", "-1,0", "1,0" + ",1" * (MAX_COMPLETED + 1), "9" * 20 + ",0"])
+def test_a_bad_cursor_is_refused(house, cursor):
+    assert house.admin.json(f"/znode/changes?path=/&cursor={cursor}")[0] == 400
+    assert house.admin.json(f"/znode/changes?path=/&cursor={'9' * 19},0,0,{'9' * 19}")[0] == 200
+
+
+def test_times_and_ages(house, monkeypatch):
+    house.ann.create(b"/a")
+    first_ms, first = house.now_ms, house.tree.zxid
+    house.now_ms += 60_000
+    house.ann.delete(b"/a")
+    monkeypatch.setattr(changes, "wall_ms", lambda: house.now_ms + 1000)
+    for query, revision in {
+        "": first + 1,
+        "age_ms=0": first + 1,
+        "age_ms=30000": first,
+        f"time_ms={first_ms}": first,
+        f"time_ms={house.now_ms + 3000}": first + 1,
+        f"time_ms={house.now_ms + 60_000}": None,
+        f"time_ms={first_ms - 1}": None,
+        f"age_ms={2**63 - 1}": None,
+    }.items():
+        answer = house.admin.json(f"/znode/revision?{query}")[1]
+        assert (answer["revision"], answer["oldest_time_ms"]) == (revision, first_ms), query

@@ -1,0 +1,41 @@
+"""The history names the true author of each change, through restarts, snapshots and failovers."""
+
+from __future__ import annotations
+
+from tests.simulation.reference import Reference, Step
+from tests.zab_raft.core.history import require
+from znoded.feature_level import Level
+from znoded.jute.ops import Op
+from znoded.jute.primitives import Reader
+from znoded.tree.commands import EXPIRY_SEQUENCE, TXN
+from znoded.tree.history.authors import Cause, decode_author
+from znoded.tree.tree import CLIENT_OPS, Tree
+from znoded.tree.txn_records import TxnRequest
+
+
+def check_authors(tree: Tree, reference: Reference) -> int:
+    """How many changes were checked. One that a restore made offline has no command. Authors need level 5."""
+    count = 0
+    for block in tree.history.blocks_after(tree.history.oldest):
+        for place, revision in enumerate(block.revisions):
+            if (
+                (step := reference.steps.get(revision)) is not None
+                and step.command
+                and step.state.level >= Level.HEALING
+            ):
+                author, (causes, session_id) = decode_author(block.author(place)), _expected(step)
+                is_right = author is not None and author.cause in causes and author.session_id == session_id
+                require(is_right, "S5", f"the history says {author} for op {step.op} at {revision}")
+                count += 1
+    return count
+
+
+def _expected(step: Step) -> tuple[set[Cause], int]:
+    session_id, _, sequence, _, _ = step.result
+    if step.op == Op.CLOSE_SESSION:
+        return {Cause.EXPIRY if sequence == EXPIRY_SEQUENCE else Cause.CLOSE}, session_id
+    if step.op == Op.DELETE_CONTAINER:
+        return {Cause.TTL, Cause.CONTAINER, Cause.LOCK_DELAY}, 0
+    if step.op == TXN:
+        return {Cause.API}, TxnRequest.decode(Reader(step.record)).owner
+    return ({Cause.CLIENT}, session_id) if step.op in CLIENT_OPS else ({Cause.SERVER}, 0)

@@ -1,0 +1,267 @@
+"""GET /znode/changes: the changes of a subtree, newest first, with a mass deletion as one entry.
+
+A mass deletion is what one author deletes with no long pause, and no creation of its own, in between. Others may write
+meanwhile. A page reads on behind its last entry until its mass deletions are complete, and its cursor tells the next
+page to leave those out.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from operator import itemgetter
+
+from znoded.admin.changes import PAGE_BYTES, PAGE_CHANGES, PAGE_CHANGES_MOST, author_fields, change_fields, may_see
+from znoded.http.errors import bad_request
+from znoded.http.reads import Reads, history_errors
+from znoded.http.route import Answer, Call
+from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed
+from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block
+from znoded.tree.history.history import Compacted
+from znoded.tree.paths import parent_of
+from znoded.tree.tree import Tree
+from znoded.tree.znode import aversion_of, czxid_of
+
+#: Fewer deletions than this are listed one by one.
+MIN_FOLDED = 5
+#: A longer pause ends a mass deletion. A failover does not.
+MAX_PAUSE_MS = 10_000
+#: So many of a page's mass deletions are completed. Others go on as new entries of the next page.
+MAX_COMPLETED = 64
+#: So much is done in one turn of the reactor. A change counts 1, and a search of the history for an ACL much more.
+TURN_WORK, SEARCH_WORK = 500, 100
+#: The ACLs of so many parents are remembered.
+MAX_PARENTS = 20_000
+
+#: A revision, how many of its changes earlier pages took, and the first revisions of the mass deletions that they had.
+_CURSOR = re.compile(rb"\d{1,19}(?:,\d{1,19}){1,%d}" % (MAX_COMPLETED + 1))
+
+
+class SubtreeChanges:
+    """The route."""
+
+    def __init__(self, reads: Reads) -> None:
+        self._reads = reads
+
+    async def page(self, call: Call) -> Answer:
+        """`cursor` is the `next` of the page before; `fold=false` lists each deletion."""
+        reads, tree, path = self._reads, self._reads.tree, call.znode_path()
+        limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
+        if (cursor := call.text("cursor")) and not _CURSOR.fullmatch(cursor):
+            raise bad_request("cursor must be the `next` of an earlier answer", field="cursor")
+        await reads.barrier(is_serializable=call.is_serializable)
+        reads.require_role(path, call.viewer.identities)
+        history, revision, below = tree.history, tree.zxid, path.rstrip(b"/") + b"/"
+        start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)
+        rights = _Rights(tree, path, call.viewer.identities)
+        with history_errors():
+            shown = {history.author_at(first): first for first in listed}
+            page = _Page(min(start, revision), taken, shown, limit, call.text("fold") != b"false", call.is_operator)
+            for block in history.newest_first(path, min(start, revision) + 1):
+                if block is not None:
+                    for place in page.places(block, history.oldest):
+                        changed = block.paths[place]
+                        if (changed == path or changed.startswith(below)) and rights.show(block, place):
+                            page.add(block, place)
+                        if rights.is_turn_over():
+                            await reads.pause()
+                if page.is_done:
+                    break
+                await reads.pause()
+        return {
+            "path": path.decode(),
+            "revision": revision,
+            "oldest_revision": max(history.oldest, tree.moves.oldest_revision(path)),
+            "changes": page.entries(),
+            "has_hidden": rights.has_hidden,
+            "next": page.cursor(),
+        }
+
+
+class _Rights:
+    """A change is shown if the viewer could read it, and could have listed its way there from the root at that time.
+
+    It sees the changes newest first, so each tells the ACL that its znode had until then.
+    """
+
+    def __init__(self, tree: Tree, root: bytes, identities: Identities) -> None:
+        self._tree = tree
+        self._root = root
+        self._identities = identities
+        self._parent_acls: dict[bytes, Acls | None] = {}
+        self._work = 0
+        self.has_hidden = False
+
+    def show(self, block: Block, place: int) -> bool:
+        if SUPER in self._identities:
+            return True
+        path = block.paths[place]
+        if path in self._parent_acls or block.kinds[place] == DELETED:
+            self._remember(path, block.acl(place))
+        is_shown = may_see(self._tree, block, place, self._identities) and self._may_find(path, block.revisions[place])
+        self.has_hidden |= not is_shown
+        return is_shown
+
+    def is_turn_over(self) -> bool:
+        self._work = self._work + 1 if self._work < TURN_WORK else 0
+        return not self._work
+
+    def _may_find(self, path: bytes, revision: int) -> bool:
+        tree, identities = self._tree, self._identities
+        while path != self._root:
+            path = parent_of(path)
+            acl = self._parent_acls[path] if path in self._parent_acls else self._acl_at(path, revision)
+            self._remember(path, acl)
+            self._work += 1
+            if not (tree.may_read(path, acl, identities) and allowed(tree.acls.get(path), READ, identities)):
+                return False
+        return True
+
+    def _remember(self, path: bytes, acl: Acls | None) -> None:
+        """What was used last is forgotten last."""
+        acls = self._parent_acls
+        if path in acls:
+            del acls[path]
+        elif len(acls) >= MAX_PARENTS:
+            self._parent_acls = acls = dict(list(acls.items())[MAX_PARENTS // 2 :])
+        acls[path] = acl
+
+    def _acl_at(self, path: bytes, revision: int) -> Acls | None:
+        live = self._tree.nodes.get(path)
+        if live is not None and czxid_of(live) <= revision and not aversion_of(live):
+            return self._tree.acls.get(path)
+        self._work += SEARCH_WORK
+        try:
+            found = self._tree.history.node_at(path, revision)
+        except Compacted:
+            return NOBODY
+        return NOBODY if found is None else found.acl
+
+
+@dataclass(slots=True)
+class _Deletions:
+    """One author's, which may be a mass deletion. `listed` are the page's entries for them in case that it is not."""
+
+    number: int
+    author: Answer | None
+    path: bytes
+    last_revision: int
+    first_revision: int = 0
+    first_time_ms: int = 0
+    count: int = 0
+    listed: list[tuple[int, Answer]] = field(default_factory=list)
+
+    def add(self, block: Block, place: int) -> None:
+        path = block.paths[place]
+        while self.path not in (path, b"/") and not path.startswith(self.path + b"/"):
+            self.path = parent_of(self.path)
+        self.first_revision, self.first_time_ms = block.revisions[place], block.time_ms(place)
+        self.count += 1
+
+    def began_after(self, block: Block, place: int) -> bool:
+        """Whether this earlier change of the same author shows where they began."""
+        is_apart = block.kinds[place] == CREATED or self.first_time_ms - block.time_ms(place) > MAX_PAUSE_MS
+        return is_apart and block.revisions[place] != self.first_revision
+
+    def entry(self) -> Answer:
+        """Its revision is that of the first deletion: all were there just before it."""
+        first = {"revision": self.first_revision, "kind": "deleted", "time_ms": self.first_time_ms}
+        folded = {"path": self.path.decode(), "count": self.count, "last_revision": self.last_revision}
+        return {**first, "previous": None, "current": None, "author": self.author, **folded}
+
+
+class _Page:
+    """Takes the changes from the revision `start` on, newest first, but for the first `taken` of that revision."""
+
+    def __init__(
+        self, start: int, taken: int, shown: dict[bytes | None, int], limit: int, folds: bool, is_operator: bool
+    ) -> None:
+        """`shown` has, by author, the revision from which on earlier pages had its deletions."""
+        self._start = self._revision = start
+        self._to_skip = self._taken = taken
+        self._shown = shown
+        self._limit = limit
+        self._folds = folds
+        self._is_operator = is_operator
+        self._entries: list[tuple[int, Answer]] = []
+        self._all_deletions: list[_Deletions] = []
+        #: By author, those that an earlier deletion may belong to.
+        self._open: dict[bytes, _Deletions] = {}
+        self._completed: list[_Deletions] = []
+        self._count = self._size_bytes = 0
+        self._is_full = False
+
+    @property
+    def is_done(self) -> bool:
+        return self._is_full and not self._open
+
+    def places(self, block: Block, oldest: int) -> range:
+        """Those to look at in the next older block."""
+        end = block.first_after(self._start)
+        if self._is_full and end:
+            latest_ms = block.time_ms(end - 1) + MAX_PAUSE_MS
+            self._open = {author: each for author, each in self._open.items() if each.first_time_ms <= latest_ms}
+            if not self._open or (DELETED not in block.kinds and CREATED not in block.kinds):
+                return range(0)
+        return range(end - 1, block.first_after(oldest) - 1, -1)
+
+    def add(self, block: Block, place: int) -> None:
+        revision, kind, author = block.revisions[place], block.kinds[place], block.author(place)
+        if self._to_skip and revision == self._start:
+            self._to_skip -= 1
+            return
+        was_shown = kind == DELETED and revision >= self._shown.get(author, revision + 1)
+        if not (self._is_full or was_shown) and (self._count >= self._limit or self._size_bytes >= PAGE_BYTES):
+            self._fill()
+        if not self._is_full:
+            self._revision, self._taken = revision, self._taken + 1 if revision == self._revision else 1
+        if was_shown:
+            return
+        deletions = self._open.get(author)
+        if deletions is not None and deletions.began_after(block, place):
+            del self._open[author]
+            deletions = None
+        if not self._is_full:
+            deletions = self._list(block, place, deletions)
+        if kind == DELETED and deletions is not None:
+            deletions.add(block, place)
+
+    def _list(self, block: Block, place: int, deletions: _Deletions | None) -> _Deletions | None:
+        entries = self._entries
+        if block.kinds[place] == DELETED and self._folds:
+            if deletions is None:
+                author = author_fields(block.author(place), self._is_operator)
+                deletions = _Deletions(self._count, author, block.paths[place], block.revisions[place])
+                self._open[block.author(place)] = deletions
+                self._all_deletions.append(deletions)
+            if deletions.count >= MIN_FOLDED:
+                return deletions
+            entries = deletions.listed
+        fields = change_fields(block, place, self._is_operator)
+        entries.append((self._count, {**fields, "path": block.paths[place].decode(), "count": 1}))
+        self._count += 1
+        self._size_bytes += len(block.paths[place]) + len(block.before(place)) + len(block.after(place))
+        return deletions
+
+    def _fill(self) -> None:
+        """No more entries: from here on only open deletions are followed, the latest and the largest."""
+        self._is_full = True
+        self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}
+        largest = sorted(
+            self._open.items(), key=lambda each: (each[1].first_revision != self._revision, -each[1].count)
+        )
+        self._open = dict(largest[: MAX_COMPLETED - len(self._shown)])
+        self._completed = list(self._open.values())
+
+    def entries(self) -> list[Answer]:
+        entries = list(self._entries)
+        for each in self._all_deletions:
+            entries += [(each.number, each.entry())] if each.count >= MIN_FOLDED else each.listed
+        return [entry for _, entry in sorted(entries, key=itemgetter(0))]
+
+    def cursor(self) -> str | None:
+        """Where the next page begins; None if there is no more."""
+        firsts = [each.first_revision for each in self._completed if each.count >= MIN_FOLDED]
+        return (
+            ",".join(map(str, [self._revision, self._taken, *self._shown.values(), *firsts])) if self._is_full else None
+        )
