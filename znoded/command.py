@@ -40,6 +40,7 @@ SUBCOMMANDS = {
     "migrate": "znoded.cli.migrate:migrate",
     "pre-stop": "znoded.cli.pre_stop:pre_stop",
     "proxy": "znoded.cli.serve:proxy",
+    "rebalance": "znoded.cli.rebalance:rebalance",
     "recover": "znoded.cli.recover:recover",
     "restore": "znoded.cli.restore:restore",
     "rm": "znoded.cli.writing:rm",

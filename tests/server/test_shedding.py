@@ -13,6 +13,7 @@ from znoded.http.errors import RouteError
 from znoded.member.rebalance_routes import Rebalance
 
 EPHEMERAL, EPHEMERAL_SEQUENTIAL = 1, 3
+QUERY = {"within_ms": 1000, "min_timeout_ms": 4000}
 
 
 @pytest.fixture
@@ -24,7 +25,7 @@ def house():
 
 def post(house, handler, body=None):
     """A list that gets the answer, or the error."""
-    call = SimpleNamespace(body=json.dumps(body).encode(), number=lambda *_: 1000)
+    call = SimpleNamespace(body=json.dumps(body).encode(), number=lambda name, *_: QUERY[name])
     results = []
     routes = Rebalance(reads_of(house.member), house.member.survey)
     Deferred.fromCoroutine(handler(routes, call)).addErrback(lambda failure: failure.value).addCallback(results.append)
@@ -93,6 +94,14 @@ def test_a_member_that_is_not_well_closes_nothing(house):
     move(house, client)
     wait(house, 2.1)
     assert not client.is_closed
+
+
+def test_nothing_is_closed_without_a_leader(house):
+    client = house.client()
+    house.member.availability.is_cut_off = True
+    (error,) = move(house, client)
+    wait(house, 2.1)
+    assert (error.code, client.is_closed) == ("unavailable", False)
 
 
 @pytest.mark.parametrize(

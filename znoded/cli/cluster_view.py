@@ -147,7 +147,7 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
         view = ClusterView([MemberView(None, address) for address in connection.addresses])
     else:
         try:
-            view = _membership(admin)
+            view = membership_of(admin)
         except (KeyError, TypeError, AttributeError) as error:
             raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
     with ThreadPoolExecutor(len(view.members)) as pool:
@@ -234,7 +234,7 @@ def _upstream(proxy: dict[str, Any]) -> str:
     return str(proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}"))
 
 
-def _membership(admin: AdminClient) -> ClusterView:
+def membership_of(admin: AdminClient) -> ClusterView:
     try:
         answer = admin.json("GET", "/members")
     except AdminError as error:

@@ -33,9 +33,10 @@ class Rebalance:
 
     async def count(self, call: Call) -> Answer:
         """Each member's connections, those of its workers included, and a sample of the sessions that may be moved."""
+        question = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
         by_member: dict[int, list[Reply]] = {}
-        for reply in await self._survey.ask(COUNT, None):
+        for reply in await self._survey.ask(COUNT, question):
             if reply.member is not None:
                 by_member.setdefault(reply.member, []).append(reply)
         return {"members": [_member(number, replies) for number, replies in by_member.items()]}

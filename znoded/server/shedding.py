@@ -74,14 +74,14 @@ class Shedding:
         admitted = self._state.admission.connections
         return [each for each in admitted if each.state is OPEN and each.owns_session and not each.is_own]
 
-    def _movable(self, connections: list[ClientConnection]) -> list[Session]:
+    def _movable(self, connections: list[ClientConnection], least_timeout_ms: int) -> list[Session]:
         """A client that is not read from may have sent its last ping long ago."""
         sessions = (self._state.tree.sessions.get(each.session_id) for each in connections if each.is_reading)
-        return [each for each in sessions if each is not None and each.timeout_ms >= TIMEOUT_MS_LEAST]
+        return [each for each in sessions if each is not None and each.timeout_ms >= least_timeout_ms]
 
-    def _count(self, _question: object) -> dict[str, Any]:
+    def _count(self, question: Any) -> dict[str, Any]:
         connections, api = self._connections(), self.api()
-        sessions = self._movable(connections)
+        sessions = self._movable(connections, question["min_timeout_ms"])
         groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
         offered = [each for group in groups for each in random.sample(group, min(len(group), OFFERED))]
         return {
