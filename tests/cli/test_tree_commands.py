@@ -64,6 +64,9 @@ class TestOnZnoded(TreeCommands):
             shown = znoded("history", "/p", *options, terminal=True)
             assert ("eve" in shown.out, "only operators" in shown.err) == (False, True)
         assert "no such znode" in znoded.fails("ls", "/p", "--at", "now")
+        znoded.ok("create", "--parents", "/p" * 40)
+        shown = znoded("history", "-r", "/p", terminal=True)
+        assert (shown.out.count("\n"), "there are earlier changes" in shown.err) == (41, True)
         assert "the history reaches back to 20" in znoded.fails("ls", "/p", "--at", "2 days ago")
         assert "in the future" in znoded.fails("ls", "/p", "--at", "2999-01-01")
         assert znoded("ls", "/p", "--at", "soon").status == 2

@@ -43,13 +43,20 @@ _CAUSES = {
 #: A page of a subtree reads on until its mass deletions are complete.
 SUBTREE_TIMEOUT_S = 120.0
 PAGE_CHANGES = 1_000
+#: Of a subtree, so that the newest do not scroll out of a terminal.
+TERMINAL_CHANGES = 40
 
 
 @click.command()
 @path_argument()
 @click.option("-r", "-R", "--recursive", is_flag=True, help="Of the whole subtree, with a mass deletion as one line.")
 @click.option("--no-fold", is_flag=True, help="With --recursive: list each deletion.")
-@click.option("-n", "--count", type=click.IntRange(1), help="Only the latest so many changes.")
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1),
+    help=f"Only the latest so many changes.  [default: all; {TERMINAL_CHANGES} of a subtree on a terminal]",
+)
 @click.option("--diff", is_flag=True, help="Show how each change altered the text.")
 @json_option
 @admin_address_flags
@@ -69,6 +76,8 @@ def history(
 
     Operators also see who made each change.
     """
+    is_cut = count is None and recursive and is_terminal() and not as_json
+    count = TERMINAL_CHANGES if is_cut else count
     pages = _Pages(
         history_client(connection, admin, data_dir), connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES)
     )
@@ -83,6 +92,8 @@ def history(
         headings = ["REVISION", "TIME", "CHANGE", *["PATH"] * recursive, "VERSION", "VALUE"]
         headings += ["BY"] * (recursive or any(row[-1] for row in rows))
         print_table(headings, (row[: len(headings)] for row in rows))
+    if is_cut and (pages.shown > TERMINAL_CHANGES or pages.has_more):
+        warn("there are earlier changes: -n shows more, and a pipe gets all")
     if pages.hidden:
         hidden = "some changes are" if recursive else counted(pages.hidden, "change")
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
@@ -101,7 +112,7 @@ class _Pages:
         self._chroot = connection.chroot
         self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
         self.shown = self.hidden = self.oldest = 0
-        self.hides_authors = False
+        self.hides_authors = self.has_more = False
 
     def of_znode(self) -> Iterator[Any]:
         return self._changes("/znode/history", "hidden", "next_before", "before")
@@ -121,12 +132,12 @@ class _Pages:
             page = self._admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
             self.shown += len(page["changes"])
             self.hidden += page[hidden_key]
-            self.oldest = page["oldest_revision"]
+            self.oldest, self.has_more = page["oldest_revision"], page[next_key] is not None
             for change in page["changes"]:
                 author = change.setdefault("author", None)
                 self.hides_authors |= author is not None and "session" not in author
                 yield change
-            if page[next_key] is None:
+            if not self.has_more:
                 return
             self._query[parameter] = page[next_key]
 
