@@ -168,7 +168,7 @@ def may_call(protection, kind, caller, method, path):
         return True
     if is_foreign_token:
         return False
-    is_for_operators = path in DOWNLOADS if method == "GET" else path != "/backup"
+    is_for_operators = path in DOWNLOADS if method == "GET" else path not in ("/backup", "/znode/counters")
     return caller in OPERATORS or (caller in clients and not is_for_operators)
 
 

@@ -8,9 +8,10 @@ from znoded.admin.sessions import session_text
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import Reader
-from znoded.tree.acl import Acls
+from znoded.tree.acl import Acls, Identities
 from znoded.tree.create import CONTAINER
 from znoded.tree.history.history import PastNode
+from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
 
 PAGE_CHILDREN = 1_000
@@ -34,9 +35,8 @@ class Znodes:
     async def znode(self, call: Call) -> Answer:
         """Value, Stat and ACL."""
         found, revision = await self._readable(call)
-        acl = _acl(found.acl, self._tree.may_see_hashes(found.path, found.acl, call.viewer.identities))
-        kind = {"container": found.kind == CONTAINER, "ttl_ms": found.kind or None}
-        return {"path": found.path.decode(), "revision": revision, **version_fields(found.node), "acl": acl, **kind}
+        fields = znode_fields(self._tree, found, call.viewer.identities)
+        return {"path": found.path.decode(), "revision": revision, **fields}
 
     async def children(self, call: Call) -> Answer:
         """A page of sorted names."""
@@ -46,6 +46,17 @@ class Znodes:
         page, more = await self._reads.children(path, revision, prefix + call.text("after"), limit)
         names = [child.path[len(prefix) :].decode(errors="replace") for child in page]
         return {"path": path.decode(), "revision": revision, "count": count, "children": names, "more": more}
+
+
+def znode_fields(tree: Tree, found: PastNode, identities: Identities) -> Answer:
+    """The value, the Stat, the ACL and the kind of a znode that these identities may read, in JSON."""
+    acl = _acl(found.acl, tree.may_see_hashes(found.path, found.acl, identities))
+    return {
+        **version_fields(found.node),
+        "acl": acl,
+        "container": found.kind == CONTAINER,
+        "ttl_ms": found.kind or None,
+    }
 
 
 def version_fields(node: bytes) -> Answer:

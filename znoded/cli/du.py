@@ -145,7 +145,7 @@ def _walked(tree: TreeReader, query: Query) -> Report:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
     with about(query.path), count_progress("Counting znodes", None) as advance:
-        for (path, stat, _, _), _ in Walk(tree, query.path):
+        for (path, stat, *_), _ in Walk(tree, query.path):
             if stat is not None:
                 level = path.rstrip("/").count("/") - above
                 sizes.add(level, path.encode(), stat.data_length, bool(stat.ephemeral_owner))

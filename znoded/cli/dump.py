@@ -21,6 +21,7 @@ from znoded.cli.tree_reader import TreeReader, Walk, Znode, reader_options
 from znoded.cli.zk_client import RequestFailed, path_argument
 from znoded.jute.stat import Stat
 from znoded.platforms import fsync
+from znoded.tree.znode import created_count
 
 
 @click.command()
@@ -45,11 +46,6 @@ def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bo
                 advice = "--auth gives an identity, --skip-denied leaves it out"
                 raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
         file.write("\n]}\n")
-
-
-def created_count(stat: Stat) -> int:
-    """How many children a znode has ever had, which is its next sequence number. `cversion` also counts deletions."""
-    return (stat.cversion + stat.num_children) % (1 << 32) // 2
 
 
 def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:

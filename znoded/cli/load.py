@@ -9,22 +9,18 @@ from contextlib import nullcontext, suppress
 from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import ConnectionLoss, NodeExistsError, RolledBackError, RuntimeInconsistency
+from kazoo.exceptions import NodeExistsError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
-from znoded.cli.batch_size import BatchSize
-from znoded.cli.dump import created_count
+from znoded.cli.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.dump_format import BadDump, Entry, read_dump
 from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.repeats import MAX_REPEATS, repeated
-from znoded.cli.tree_reader import SYSTEM, LiveTree, child_path, read_one, server_path
+from znoded.cli.repeats import repeated
+from znoded.cli.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.writing import create_path, write_each
 from znoded.cli.zk_client import Connection, about, path_argument, superuser_options
-
-#: A sequence counter moves only by creating children. By default it is not moved farther than this.
-SEQUENCE_STEPS_MOST = 100_000
-STEP_BATCH_BYTES = 128 * 1024
+from znoded.tree.znode import created_count
 
 
 @click.command()
@@ -98,7 +94,7 @@ class _Loader:
         self._entries = entries
         self._existing = existing
         self._written = [each for each in entries if overwrite or each.path not in existing]
-        parents = Counter(_parent(each.path) for each in entries if each.path != "/")
+        parents = Counter(parent_path(each.path) for each in entries if each.path != "/")
         #: Creating its children alone does not bring the counter of these to the dumped value.
         self._behind = [
             each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
@@ -146,9 +142,9 @@ class _Loader:
         """The entries to write. A parent that the dump does not list is created just before its first child."""
         known = {each.path for each in self._entries}
         for entry in self._written:
-            parent = _parent(entry.path)
-            if parent not in known or entry.path == "/":
-                create_path(self._tree.connection, self._tree.client, parent if entry.path != "/" else "")
+            parent = parent_path(entry.path)
+            if parent not in known:
+                create_path(self._tree.connection, self._tree.client, parent)
                 known.add(parent)
             yield entry
 
@@ -162,37 +158,9 @@ class _Loader:
         return [client.set_async(entry.path, entry.value), *([client.set_acls_async(entry.path, acl)] if acl else [])]
 
     def _advance_sequence(self, entry: Entry, max_steps: int) -> None:
-        """Create and delete a child within transactions, so that no client ever lists it."""
-        connection, client = self._tree.connection, self._tree.client
-        steps = self._steps_behind(entry)
-        if steps > max_steps:
-            advice = f"--overwrite --max-sequence-steps {steps} restores it"
-            warn(f"{entry.path}: sequence counter not restored ({steps} behind), so numbers repeat; {advice}")
-            return
-        child = child_path(entry.path, f"znoded-load-{secrets.token_hex(4)}")
-        step_bytes = 2 * len(server_path(connection, child).encode()) + 100
-        pace, losses = BatchSize(STEP_BATCH_BYTES // step_bytes, connection.timeout_s), 0
-        while steps > 0:
-            transaction, count = client.transaction(), min(steps, pace.size)
-            for _ in range(count):
-                transaction.create(child)
-                transaction.delete(child)
-            try:
-                results = connection.result(transaction.commit_async())
-            except ConnectionLoss:
-                if (losses := losses + 1) > MAX_REPEATS:
-                    raise
-                steps = self._steps_behind(entry)
-                continue
-            for result in results:
-                if isinstance(result, Exception) and not isinstance(result, RolledBackError | RuntimeInconsistency):
-                    raise result
-            steps -= count
-            pace.adjust()
-
-    def _steps_behind(self, entry: Entry) -> int:
-        return entry.next_sequence - created_count(read_one(self._tree, entry.path)[1])
-
-
-def _parent(path: str) -> str:
-    return path.rpartition("/")[0] or "/"
+        counter = created_count(read_one(self._tree, entry.path)[1])
+        if (count := entry.next_sequence - counter) > max_steps:
+            advice = f"--overwrite --max-sequence-steps {count} restores it"
+            warn(f"{entry.path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
+        else:
+            Writer(self._tree, {}).run(steps(entry.path, counter, entry.next_sequence))

@@ -7,10 +7,12 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from typing import Any, TypeVar
 
 from kazoo import exceptions
 
+from znoded.cli.admin_client import AdminError
 from znoded.cli.zk_client import CONNECTION_LOST, WINDOW, Connection
 
 T = TypeVar("T")
@@ -68,3 +70,15 @@ def wait_for_reconnect(connection: Connection, client: Any) -> None:
         if time.monotonic() >= deadline_s or client.client_state in ("AUTH_FAILED", "CLOSED"):
             raise exceptions.ConnectionLoss
         time.sleep(0.02)
+
+
+def when_available(connection: Connection, ask: Callable[[], T]) -> T:
+    """Repeats a read from an admin listener that is unavailable, as during an election, until the timeout."""
+    deadline_s = time.monotonic() + connection.timeout_s
+    while True:
+        try:
+            return ask()
+        except AdminError as error:
+            if error.status != HTTPStatus.SERVICE_UNAVAILABLE or time.monotonic() >= deadline_s:
+                raise
+        time.sleep(0.1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlencode
@@ -18,22 +18,27 @@ from kazoo.security import ACL, Id
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags, admin_client, is_admin_given
 from znoded.cli.moment import FORMS, Moment, MomentType, revision_of
 from znoded.cli.output import session_text, warn
-from znoded.cli.repeats import repeated
+from znoded.cli.repeats import repeated, when_available
 from znoded.cli.zk_client import Command, Connection, about, connection_options, failure
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
+SUBTREE_ROUTE = "/znode/subtree"
 #: The subtree that the server owns.
 SYSTEM = "/zookeeper"
 
 
 class Znode(NamedTuple):
-    """A znode. `stat` is None if its ACL denies reading it. `value` and `acl` are set only by a full read."""
+    """A znode. `stat` is None if its ACL denies reading it. `value` and `acl` are set only by a full read.
+
+    `kind` is 0 for a container and the time to live in ms for a TTL znode. The ZooKeeper protocol does not tell it.
+    """
 
     path: str
     stat: Stat | None
     value: bytes | None = None
     acl: Sequence[Any] = ()
+    kind: int | None = None
 
     @property
     def name(self) -> str:
@@ -93,21 +98,51 @@ class PastTree:
     def __init__(self, connection: Connection, admin: AdminClient, revision: int) -> None:
         self.connection = connection
         self._admin = admin
-        self._revision = revision
+        self.revision = revision
+        #: The subtree that is being walked, and one page of it: the znodes, and the names by their parents.
+        self._walked: str | None = None
+        self._page: dict[str, Znode] = {}
+        self._names: dict[str, list[str]] = {}
+
+    def read_ahead(self, root: str) -> None:
+        """From now on, reading a znode of this subtree also fetches those that follow it."""
+        self._walked = root
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         for path in paths:
+            if path in self._page:
+                yield self._page[path]
+                continue
             try:
-                answer = self._ask("/znode", path)
+                znode = _whole_znode(path, self._ask("/znode", path))
             except NoAuthError:
                 yield Znode(path, None)
             except NoNodeError:
                 continue
             else:
-                acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
-                yield znode_of(path, answer)._replace(acl=acl)
+                if self._walked is not None and f"{path}/".startswith(child_path(self._walked, "")):
+                    self._fetch_page(self._walked, znode)
+                yield znode
+
+    def _fetch_page(self, root: str, first: Znode) -> None:
+        self._page, self._names = {first.path: first}, {}
+        try:
+            page = self._ask(SUBTREE_ROUTE, root, after=server_path(self.connection, first.path))
+        except AdminError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            self._walked = None  # znoded 0.4
+            return
+        chroot = self.connection.chroot
+        for answer in page["znodes"]:
+            path = answer["path"].removeprefix(chroot)
+            znode = self._page[path] = Znode(path, None) if answer.get("denied") else _whole_znode(path, answer)
+            self._names.setdefault(parent_path(path), []).append(znode.name)
 
     def children(self, path: str) -> list[str]:
+        stat, paged = self._page[path].stat if path in self._page else None, self._names.get(path, [])
+        if stat is not None and stat.num_children == len(paged):
+            return list(paged)
         names: list[str] = []
         while True:
             page = self._ask("/znode/children", path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
@@ -116,15 +151,16 @@ class PastTree:
                 return names
 
     def _ask(self, route: str, path: str, **parameters: object) -> Any:
-        query = urlencode({"path": server_path(self.connection, path), "revision": self._revision, **parameters})
+        query = urlencode({"path": server_path(self.connection, path), "revision": self.revision, **parameters})
         try:
-            return self._admin.json("GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
+            ask = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
+            return when_available(self.connection, ask)
         except AdminError as error:
             if error.code == "no_node":
                 raise NoNodeError from error
             if error.code == "no_auth":
                 raise NoAuthError from error
-            if error.status == HTTPStatus.NOT_FOUND:
+            if error.status == HTTPStatus.NOT_FOUND and route != SUBTREE_ROUTE:
                 raise click.ClickException(f"{self._admin.url} serves no history: --at needs znoded 0.2") from error
             raise
 
@@ -137,6 +173,16 @@ def server_path(connection: Connection, path: str) -> str:
 def child_path(parent: str, name: str) -> str:
     """The path of a child."""
     return f"{parent.rstrip('/')}/{name}"
+
+
+def parent_path(path: str) -> str:
+    """The path of the parent; empty for the root."""
+    return "" if path == "/" else path.rpartition("/")[0] or "/"
+
+
+def _whole_znode(path: str, answer: Any) -> Znode:
+    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
+    return znode_of(path, answer)._replace(acl=acl, kind=0 if answer.get("container") else answer.get("ttl_ms"))
 
 
 def znode_of(path: str, version: Any) -> Znode:
@@ -178,6 +224,8 @@ class Walk:
 
         As with `os.walk`, the walk skips the names that the caller removes from the list.
         """
+        if isinstance(self._tree, PastTree) and self._depth is None:
+            self._tree.read_ahead(self._root)
         root = next(self._tree.read([self._root], full=self._full), None)
         if root is None:
             raise failure(self._root, NoNodeError())

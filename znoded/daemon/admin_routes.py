@@ -16,6 +16,7 @@ from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.sizes import SubtreeSizes
 from znoded.admin.status import LookAtReadiness, Status
+from znoded.admin.subtree import Subtree
 from znoded.admin.subtree_changes import SubtreeChanges
 from znoded.admin.ui.cluster import ClusterView
 from znoded.admin.ui.locks import LockViews
@@ -61,6 +62,8 @@ ROUTES = (
     # The tree and its sessions
     Route("GET", "/znode", Znodes.znode, CLIENT, ALL),
     Route("GET", "/znode/children", Znodes.children, CLIENT, ALL),
+    Route("GET", "/znode/subtree", Subtree.page, CLIENT, ALL),
+    Route("POST", "/znode/counters", Subtree.counters, CLIENT, ALL, is_quiet=True),
     Route("GET", "/znode/history", Changes.history, CLIENT, ALL),
     Route("GET", "/znode/revision", Changes.revision, CLIENT, ALL),
     Route("GET", "/znode/changes", SubtreeChanges.page, CLIENT, ALL),
@@ -146,6 +149,7 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
         Metrics(metrics),
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
+        Subtree(reads),
         Changes(reads),
         SubtreeChanges(reads),
         SubtreeSizes(reads),

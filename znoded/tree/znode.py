@@ -47,6 +47,11 @@ def parsed_stat(node: bytes) -> Stat:
     return Stat._make(STAT.unpack_from(node, len(node) - STAT_BYTES))
 
 
+def created_count(stat: Stat) -> int:
+    """How many children a znode has ever had, which is its next sequence number. `cversion` also counts deletions."""
+    return (stat.cversion + stat.num_children) % (1 << 32) // 2
+
+
 def data_bytes_of(node: bytes) -> int:
     """The length of the data; 0 if it is null."""
     return len(node) - STAT_BYTES - 4

@@ -1,0 +1,131 @@
+"""GET /znode/subtree and POST /znode/counters: many znodes of the past at once, as ACLs allow the viewer."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import sys
+from collections.abc import Sequence
+
+from znoded.admin.znodes import znode_fields
+from znoded.http.errors import bad_request
+from znoded.http.reads import SLICE_ZNODES, Reads, history_errors, may_read_version
+from znoded.http.route import Answer, Call
+from znoded.tree.acl import Identities, size_bytes
+from znoded.tree.history.block import DELETED
+from znoded.tree.history.history import PastNode
+from znoded.tree.paths import check_path, parent_of
+from znoded.tree.tree import Tree
+from znoded.tree.znode import created_count, parsed_stat
+
+PAGE_ZNODES = 1_000
+PAGE_ZNODES_MOST = 2_000
+#: A page ends when its paths, values and ACLs are this long together.
+PAGE_BYTES = 1024 * 1024
+
+
+class Subtree:
+    """Both routes work in slices."""
+
+    def __init__(self, reads: Reads) -> None:
+        self._reads = reads
+        self._tree = reads.tree
+
+    async def page(self, call: Call) -> Answer:
+        """The descendants whose paths sort behind `after`. Of one that may not be read there is only the path."""
+        reads, root, identities = self._reads, call.znode_path(), call.viewer.identities
+        limit, revision = call.number("limit", 1, PAGE_ZNODES_MOST) or PAGE_ZNODES, call.number("revision")
+        await (reads.barrier() if revision is None else reads.past_revision(revision))
+        revision = self._tree.zxid if revision is None else revision
+        reads.znode(root, identities, revision)
+        listing = _Listing(self._tree, root, revision, identities)
+        page: list[Answer] = []
+        answer = {"path": root.decode(), "revision": revision, "znodes": page}
+        page_bytes = 0
+        wide: dict[bytes, Sequence[bytes]] = {}
+        reached: bytes | None = max(call.text("after"), root)
+        while reached is not None:
+            with history_errors():
+                nodes, reached, unsorted = self._tree.history.range_slice(root, revision, reached, SLICE_ZNODES, wide)
+                for found in nodes:
+                    if listing.hidden_at(parent_of(found.path)) is not None:
+                        continue
+                    if len(page) == limit or page_bytes >= PAGE_BYTES:
+                        return {**answer, "more": True}
+                    fields = znode_fields(self._tree, found, identities) if listing.shows(found) else {"denied": True}
+                    page.append({"path": found.path.decode(errors="replace"), **fields})
+                    page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * ("stat" in fields)
+                if nodes and reached == nodes[-1].path and (hidden := listing.hidden_at(parent_of(reached))):
+                    reached = hidden + b"/\xff"
+            if unsorted is not None:
+                wide[unsorted] = await reads.sorted_children(unsorted, revision)
+            if reached is not None:
+                await reads.pause()
+        return {**answer, "more": False}
+
+    async def counters(self, call: Call) -> Answer:
+        """For each of `paths` the highest sequence counter that it was deleted with since `after`, unless that is 0.
+
+        It is null if the viewer may not read a deleted znode that had children.
+        """
+        tree, identities = self._tree, call.viewer.identities
+        paths, after = _paths_and_revision(call.body)
+        await self._reads.barrier()
+        paths = {path for path in paths if tree.roles_let_read(path, identities)}
+        top = posixpath.commonpath(list(paths) or [b"/"])
+        highest: dict[str, int | None] = {}
+        with history_errors():
+            # Newest first: only the newest block changes meanwhile.
+            for key in reversed(tree.history.blocks_about([top], after, sys.maxsize) or []):
+                block = tree.history.block(key)
+                for place in () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds)):
+                    if block.kinds[place] != DELETED or (path := block.paths[place]) not in paths:
+                        continue
+                    deleted = PastNode(path, block.before(place), block.acl(place))
+                    known = highest.get(path.decode(), 0)
+                    if (counter := created_count(parsed_stat(deleted.node))) and known is not None:
+                        is_shown = may_read_version(tree, deleted, identities)
+                        highest[path.decode()] = max(known, counter) if is_shown else None
+                await self._reads.pause()
+        return {"counters": highest, "oldest_revision": tree.history.oldest}
+
+
+class _Listing:
+    """What a viewer finds by listing from `root`, which it may read."""
+
+    def __init__(self, tree: Tree, root: bytes, revision: int, identities: Identities) -> None:
+        self._tree = tree
+        self._revision = revision
+        self._identities = identities
+        self._hidden_at: dict[bytes, bytes | None] = {root: None}
+
+    def shows(self, found: PastNode) -> bool:
+        """Whether a znode may be read, given that its parent may."""
+        is_shown = may_read_version(self._tree, found, self._identities)
+        self._hidden_at[found.path] = None if is_shown else found.path
+        return is_shown
+
+    def hidden_at(self, path: bytes) -> bytes | None:
+        """The topmost znode from the root down to `path` that may not be read."""
+        unknown = []
+        while path not in self._hidden_at:
+            unknown.append(path)
+            path = parent_of(path)
+        hidden = self._hidden_at[path]
+        for path in reversed(unknown):
+            if hidden is None:
+                found = self._tree.history.node_at(path, self._revision)
+                hidden = None if found and self.shows(found) else path
+            self._hidden_at[path] = hidden
+        return hidden
+
+
+def _paths_and_revision(body: bytes) -> tuple[set[bytes], int]:
+    try:
+        fields = json.loads(body)
+        paths, after = {path.encode() for path in fields["paths"]}, fields["after"]
+        if type(after) is int and 0 <= after < 1 << 63 and all(map(check_path, paths)):
+            return paths, after
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        pass
+    raise bad_request('the body must be {"paths": [PATH, ...], "after": REVISION}')
