@@ -6,9 +6,13 @@ used only when `Tree.level` has reached its level, and a frame is sent only to a
 
 from __future__ import annotations
 
+import hashlib
 from enum import IntEnum
 
 from znoded import __version__
+
+#: Stands for this release in the version text of `srvr`, where ZooKeeper has its commit.
+BUILD_ID = hashlib.sha1(f"znoded {__version__}".encode(), usedforsecurity=False).hexdigest()
 
 
 class Level(IntEnum):

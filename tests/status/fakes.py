@@ -73,6 +73,7 @@ class Server:
     zxid: int = 5
     client_port: int = 2181
     secure_client_port: int = -1
+    admin_url: str = ""
     uptime_ms: int = 3_555
     stats: RequestStats = field(default_factory=RequestStats)
     outstanding: int = 0

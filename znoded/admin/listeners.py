@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from prometheus_client.registry import Collector
+from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
@@ -62,6 +63,10 @@ class OperatorListeners:
     def _zookeeper_collector(self) -> Collector:
         return zookeeper_collector(self._server, self._reactor)
 
+    def _publish(self, admin_url: str) -> None:
+        """`envi` names the listener, so that a command that knows only a client port finds the history."""
+        self._server.admin_url = admin_url
+
     async def open(self, router: Router) -> None:
         """Listen. Raises CannotListenError."""
         config = self._server.config
@@ -70,6 +75,11 @@ class OperatorListeners:
             site = OperatorSite(router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate.is_operator)
             try:
                 self._admin = await self._listen(config.admin.listen, config.admin.tls, site)
+                address = self._admin.getHost()
+                if isinstance(address, IPv4Address | IPv6Address):
+                    scheme = self._admin.url(has_tls=config.admin.tls is not None).partition(":")[0]
+                    host = f"[{address.host}]" if ":" in address.host else address.host
+                    self._publish(f"{scheme}://{host}:{address.port}")
             except CannotListenError as error:
                 if not config.admin.optional:
                     raise

@@ -135,7 +135,8 @@ class Words:
         return _lines(reports.configuration(self.server), "=") + (f"membership: \n{members}\n" if members else "")
 
     def _envi(self) -> str:
-        return "Environment:\n" + _lines(environment(), "=")
+        admin = {"znoded.admin": self.server.admin_url} if self.server.admin_url else {}
+        return "Environment:\n" + _lines(environment() | admin, "=")
 
     def _dirs(self) -> str:
         return _lines(reports.directory_sizes(self.server), ": ")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-import hashlib
 import os
 import platform
 import resource
@@ -14,6 +13,7 @@ from datetime import UTC, datetime
 from functools import cache
 
 import znoded
+from znoded.feature_level import BUILD_ID
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.garbage_collection import GarbageCollection
 
@@ -28,9 +28,8 @@ def version_text() -> str:
 
     The digits stand for the release of znoded; the time is that of its files.
     """
-    build = hashlib.sha1(f"znoded {znoded.__version__}".encode(), usedforsecurity=False).hexdigest()
     built = datetime.fromtimestamp(os.path.getmtime(__file__), UTC)
-    return f"{ZOOKEEPER_RELEASE}-{build}, built on {built:%Y-%m-%d %H:%M} UTC"
+    return f"{ZOOKEEPER_RELEASE}-{BUILD_ID}, built on {built:%Y-%m-%d %H:%M} UTC"
 
 
 def release_text() -> str:

@@ -33,6 +33,8 @@ class ServerStatus:
         self.state = state
         self.clients = clients
         self.backend = backend
+        #: Of the open admin listener, with the interface that it listens on; empty if it has no TCP port.
+        self.admin_url = ""
         self._availability = availability
         self._listeners = listeners
         self._sources = [descriptor_metrics, clients.metrics, *sources, backend.metrics]

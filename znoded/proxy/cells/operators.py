@@ -60,6 +60,10 @@ class CellsOperators(OperatorListeners):
         }
         return ByCell(cells, MetricCollector(*sources))
 
+    def _publish(self, admin_url: str) -> None:
+        for name, cell in self._router.cells.items():
+            cell.status.admin_url = f"{admin_url}/cells/{name}"
+
     def _zookeeper_collector(self) -> Collector:
         cells = self._router.cells.items()
         return ByCell({name: zookeeper_collector(cell.status, self._reactor) for name, cell in cells})
