@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
+import threading
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -138,6 +140,99 @@ def test_acls_decide_by_the_identity_given_and_never_by_address(page, expect, se
     expect(page.locator("pre.value")).to_have_text("by address")
 
 
+def sign_in_as_operator(page, server) -> None:
+    sign_in(page, "", (server.data_dir / "operator-token").read_text())
+
+
+def test_sizes_are_measured_on_demand_and_leave_out_what_is_denied(page, expect, server, client):
+    client.add_auth("digest", "ann:pw")
+    client.create(f"/sized/{MARKUP}/leaf", bytes(2048), makepath=True, ephemeral=True)
+    for name in "abc":
+        client.create(f"/sized/many/{name}", b"1", makepath=True)
+    client.create("/sized/closed/inner", bytes(5000), makepath=True, acl=[make_digest_acl("ann", "pw", all=True)])
+    asked, main, names = [], page.locator("main"), page.locator("tbody td:first-child")
+    page.on("request", lambda request: "znode/sizes" in request.url and asked.append(request.url))
+    page.goto(url(server, "tree/sized"))
+    page.get_by_role("link", name="Sizes").click()
+    expect(names).to_have_text([MARKUP, "many"])
+    expect(main).to_contain_text("2 KiB in 7 znodes, 1 ephemeral")
+    expect(main).to_contain_text("You may not read 1 znode. Such a znode and its subtree are not counted./sized/closed")
+    client.create("/sized/later")
+    expect(page.get_by_role("option", name="later")).to_be_visible()  # the rest of the page has polled
+    assert (len(asked), page.locator("main img").count()) == (1, 0)
+    page.get_by_role("button", name="Measure again").click()
+    expect(names).to_have_text([MARKUP, "many", "later"])
+    page.get_by_role("link", name="Znodes").click()
+    expect(names).to_have_text(["many", MARKUP, "later"])
+    names.get_by_role("link", name=MARKUP).click()
+    expect(names).to_have_text(["leaf"])
+    page.goto(url(server, "tree/sized/closed?view=sizes"))
+    expect(page.locator(".split > .stack")).to_contain_text("Not allowed")
+    sign_in(page, "ann", "pw")
+    expect(names).to_have_text(["inner"])
+
+
+def test_a_subtrees_changes_name_their_authors_to_operators_and_the_command_that_undoes_them(
+    page, expect, server, client
+):
+    client.add_auth("digest", "<b>eve:pw")
+    odd = f"/changed/{MARKUP} it's  $(false) `false` \\ \u202e\u00a0!"
+    client.create("/changed/closed/inner", makepath=True)
+    client.set_acls("/changed/closed", [make_digest_acl("<b>eve", "pw", all=True)])
+    for number in range(30):
+        client.create(f"{odd}/{number}", makepath=True)
+    whole = client.last_zxid
+    client.delete(odd, recursive=True)
+    client.create("/changed/owner", ephemeral=True)
+    page.goto(url(server, "tree/changed?view=changes"))
+    rows, main = page.locator("tbody tr"), page.locator("main")
+    expect(rows.nth(1)).to_contain_text("deleted31 znodesa client")
+    assert (rows.first.locator("code").count(), page.locator("main img").count()) == (0, 0)
+    words = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {rows.nth(1).locator('code').inner_text()}"])
+    assert words.decode().split("\n")[:-1] == ["znoded", "revert", odd, "--to", str(whole)]
+    expect(main).to_contain_text("ACLs hide some changes")
+    expect(main).not_to_contain_text(re.compile("<b>eve|inner|127.0.0.1"))
+    sign_in_as_operator(page, server)
+    expect(rows.nth(1)).to_contain_text(f"digest:<b>eve127.0.0.1 · 0x{client.client_id[0]:x}")
+    expect(main).to_contain_text("/changed/closed/inner")
+    rows.nth(1).get_by_role("link").click()
+    page.get_by_role("link", name="History").click()
+    expect(page.locator(".facts").first).to_contain_text("digest:<b>eve")
+    expect(page.locator(".facts").first).not_to_contain_text("znoded revert")  # it would bring back one znode of 31
+    page.goto(url(server, "tree/changed?view=changes"))
+    client.create("/changed/few/a", makepath=True)
+    whole = client.last_zxid
+    client.delete("/changed/few", recursive=True)
+    expect(rows.first.locator("code")).to_have_text(f"znoded revert /changed/few --to {whole}")
+
+
+def test_the_load_names_busy_paths_and_clients_to_those_who_may_see_them(page, expect, server, client):
+    def flood():
+        while not done.wait(0.005):
+            client.get(f"/busy/{MARKUP}")
+            client.set("/busy/closed", b"")
+
+    client.add_auth("digest", "<b>eve:pw")
+    client.create(f"/busy/{MARKUP}", makepath=True)
+    client.create("/busy/closed", acl=[make_digest_acl("<b>eve", "pw", all=True)])
+    done, thread, main = threading.Event(), threading.Thread(target=flood), page.locator("main")
+    thread.start()
+    try:
+        page.goto(url(server))
+        page.keyboard.press("6")
+        expect(main).to_contain_text(f"/busy/{MARKUP}")
+        expect(main).to_contain_text("Paths that you may not read")
+        expect(main).not_to_contain_text(re.compile("<b>eve|closed"))
+        page.get_by_role("link", name="Writes").click()
+        sign_in_as_operator(page, server)
+        expect(page.locator("tbody tr").first).to_contain_text("/busy/closed")
+        expect(main).to_contain_text("digest:<b>eve")
+        assert page.locator("main img, main b").count() == 0
+    finally:
+        done.set()
+        thread.join()
+
+
 def test_locks_show_holders_tokens_and_queues(page, expect, server, client):
     kazoo = client.Lock("/locks/mixed", MARKUP)
     assert kazoo.acquire()
@@ -184,7 +279,9 @@ def test_a_hundred_thousand_children_scroll_filter_and_follow_the_keyboard(page,
 def test_a_narrow_dark_screen_does_not_scroll_sideways(page, expect, server, client):
     page.set_viewport_size({"width": 360, "height": 700})
     page.emulate_media(color_scheme="dark")
-    for place, text in ("cluster", "Standalone"), ("tree/zookeeper", "world:anyone"), ("sessions", "127.0.0.1"):
+    client.create(f"/narrow/{'n' * 200}", makepath=True)
+    places = [("cluster", "Standalone"), ("tree/zookeeper", "world:anyone"), ("sessions", "127.0.0.1")]
+    for place, text in *places, ("tree/narrow?view=sizes", "2 znodes"), ("tree/narrow?view=changes", "znoded revert"):
         page.goto(url(server, place))
         expect(page.locator("main")).to_contain_text(text)
         assert page.evaluate("() => document.documentElement.scrollWidth") == 360

@@ -4,13 +4,14 @@ import * as cluster from "./cluster.js";
 import { Refused, get, identity, poll } from "./data.js";
 import { h, href, refusal, update } from "./dom.js";
 import { time } from "./format.js";
+import * as load from "./load.js";
 import * as locks from "./locks.js";
 import * as sessions from "./sessions.js";
 import * as tenants from "./tenants.js";
 import * as tree from "./tree.js";
 
 // A tab is a module that exports `title` and `open(page)`; see `pageOf` for `page`.
-const TABS = { cluster, tree, locks, sessions, tenants };
+const TABS = { cluster, tree, locks, sessions, tenants, load };
 
 const byId = (id) => document.getElementById(id);
 const state = { cluster: null, lostAt: null, stale: false };
@@ -38,8 +39,8 @@ function pageOf(path, query, signal) {
     signal,
     /** The same for a part of the tab that may end earlier. */
     until: (ended) => pageOf(path, query, AbortSignal.any([signal, ended])),
-    /** Keep `target` filled with what `render` makes of the answers of `load`. Returns a function that reloads. */
-    live(target, load, render, renderRefusal = refusal) {
+    /** Keep `target` filled with what `render` makes of the answers of `ask`; see `poll`. Returns a function that reloads. */
+    live(target, ask, render, renderRefusal = refusal, idleMs = 0) {
       update(target, h("p.note", "Loading…"));
       const show = (answer) => {
         state.stale = answer.stale ?? state.stale;
@@ -51,7 +52,7 @@ function pageOf(path, query, signal) {
         if (error instanceof Refused) update(target, renderRefusal(error));
         showState();
       };
-      return poll(signal, load, show, failed);
+      return poll(signal, ask, show, failed, idleMs);
     },
   };
 }

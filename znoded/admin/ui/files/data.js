@@ -16,35 +16,63 @@ export class Refused extends Error {
   }
 }
 
-export async function get(route, query = {}, authorization = identity.authorization) {
+async function request(route, query, authorization, signal) {
   const response = await fetch(`${route}?${new URLSearchParams(query)}`, {
     headers: authorization ? { authorization } : {},
     cache: "no-store",
-    signal: AbortSignal.timeout(TIMEOUT_MS),
+    signal,
   });
-  const answer = JSON.parse(await response.text(), keepLargeIntegers);
-  if (!response.ok) throw new Refused(response.status, answer);
-  return answer;
+  if (!response.ok) throw new Refused(response.status, await response.json());
+  return response;
+}
+
+export async function get(route, query = {}, authorization = identity.authorization, signal = AbortSignal.timeout(TIMEOUT_MS)) {
+  const response = await request(route, query, authorization, signal);
+  return JSON.parse(await response.text(), keepLargeIntegers);
+}
+
+/** For a route that sends lines of progress before its answer. It may take long, but not be silent for long. */
+export async function getAfterProgress(route, query, signal, onProgress) {
+  const silent = new AbortController();
+  const watch = () => setTimeout(() => silent.abort(), TIMEOUT_MS);
+  let timer = watch();
+  try {
+    const response = await request(route, query, identity.authorization, AbortSignal.any([signal, silent.signal]));
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let [rest, answer] = ["", null];
+    for (let part = await reader.read(); !part.done; part = await reader.read()) {
+      clearTimeout(timer);
+      timer = watch();
+      const lines = (rest + part.value).split("\n");
+      rest = lines.pop();
+      for (const line of lines.map((text) => JSON.parse(text))) "progress" in line ? onProgress(line.progress) : (answer = line);
+    }
+    if (!answer) throw new Error("the answer is cut off");
+    return answer;
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 /** A revision can be above 2^53, where JavaScript rounds. Such a number stays text. */
 const keepLargeIntegers = (_key, value, context) => (Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source ?? value : value);
 
 /** For a route that needs a quorum: without one, ask for this member's own copy and mark it as stale. */
-export async function getConfirmedOrLocal(route, query) {
+export async function getConfirmedOrLocal(route, query, ask = get) {
   try {
-    return { ...(await get(route, query)), stale: false };
+    return { ...(await ask(route, query)), stale: false };
   } catch (error) {
     if (error.code !== "unavailable") throw error;
-    return { ...(await get(route, { ...query, consistency: "serializable" })), stale: true };
+    return { ...(await ask(route, { ...query, consistency: "serializable" })), stale: true };
   }
 }
 
 /**
  * Call `load` now and about once a second while the page is visible, until `signal` aborts.
+ * `idleMs` is how long the member waits on purpose before it answers, which does not make an answer slow.
  * Returns a function that loads again at once. An answer that such a call has outdated is dropped.
  */
-export function poll(signal, load, show, failed) {
+export function poll(signal, load, show, failed, idleMs = 0) {
   let timer;
   let isLoading = false;
   let isOutdated = false;
@@ -58,7 +86,7 @@ export function poll(signal, load, show, failed) {
     const deliver = await load().then((answer) => () => show(answer), (error) => () => failed(error));
     isLoading = false;
     if (isOutdated || signal.aborted) return run();
-    const wait = Math.min(Math.max(INTERVAL_MS, BACKOFF * (performance.now() - began)), SLOWEST_MS);
+    const wait = Math.min(Math.max(INTERVAL_MS, BACKOFF * (performance.now() - began - idleMs)), SLOWEST_MS);
     timer = setTimeout(() => document.hidden || run(), wait);
     deliver();
   }

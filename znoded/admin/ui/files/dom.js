@@ -54,6 +54,12 @@ export function facts(pairs) {
   return h("dl.facts", pairs.filter(Boolean).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
 }
 
+/** Links that choose one of `orders`, which has their labels by name. */
+export function sortLinks(orders, current, hrefOf) {
+  const links = Object.entries(orders).map(([name, label]) => h("a", { href: hrefOf(name), "aria-current": name === current && "true" }, label));
+  return h("nav.views", { "aria-label": "Sort by" }, h("span.muted", "Sort by"), links);
+}
+
 /** What to show in place of data that the member refused. */
 export function refusal(error) {
   if (error.status === 403) return empty("Not allowed", "The ACL does not let you read this znode. Sign in as a user that it names.");

@@ -1,13 +1,13 @@
 // A znode's changes, newest first, each as a diff against the value before it.
 
+import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from "./authors.js";
 import { getConfirmedOrLocal } from "./data.js";
 import { diff } from "./diff.js";
-import { badge, card, empty, h, href, note, refusal } from "./dom.js";
+import { card, empty, facts, h, href, note, refusal } from "./dom.js";
 import { count, plural, readable, time } from "./format.js";
 
 const PAGE_CHANGES = 20;
 const SHOWN_LINES = 500;
-const KINDS = { created: ["created", "good"], deleted: ["deleted", "bad"], data_changed: ["changed", "accent"] };
 const LINE_CLASSES = { "+": "added", "-": "removed" };
 
 function difference({ previous, current }) {
@@ -17,12 +17,16 @@ function difference({ previous, current }) {
   return lines.some(([mark]) => mark !== " ") ? lines : [[" ", "(only the white space changed)"]];
 }
 
-function entry(change, lines) {
+function entry(change, lines, path) {
   const { version } = (change.current ?? change.previous).stat;
-  const heading = [badge(...(KINDS[change.kind] ?? [change.kind.replace("acl_", "ACL "), "warn"])), `Revision ${change.revision}`,
+  const heading = [kindBadge(change), `Revision ${change.revision}`,
     h("span.muted", `version ${version} · ${time(change.time_ms)}`)];
   const shown = lines.slice(0, SHOWN_LINES).map(([mark, line]) => h("div", { class: LINE_CLASSES[mark] }, `${mark} ${line}`));
-  return card(heading, shown.length > 0 && h("pre.diff", { tabindex: 0 }, shown),
+  // Its children went before a znode did, so only the subtree's changes tell when it was whole.
+  const hadChildren = change.kind === "deleted" && change.previous.stat.cversion !== 0;
+  const command = hadChildren ? h("a", { href: `${href("tree", path)}?view=changes` }, "See the subtree's changes") : revertCommand(change, path);
+  return card(heading, facts([["By", author(change)], command && ["To put the subtree back as it was before", command]]),
+    shown.length > 0 && h("pre.diff", { tabindex: 0 }, shown),
     lines.length > shown.length && note(`${count(lines.length - shown.length)} more lines are not shown.`));
 }
 
@@ -38,7 +42,8 @@ export function history(page, path) {
     const isEmpty = !answer.changes.length && !answer.hidden;
     return [
       isEmpty && h("section.card", empty("No changes", "This znode has not changed within the history that is kept.")),
-      answer.changes.map((change, index) => entry(change, known.get(keys[index]))),
+      answer.changes.map((change, index) => entry(change, known.get(keys[index]), path)),
+      authorsNote(answer.changes),
       answer.hidden > 0 && note(`ACLs hide ${plural(answer.hidden, "change")} from you.`),
       h("div.bar", before && h("a", { href: address }, "Newest changes"), answer.next_before
         ? h("a", { href: `${address}&before=${answer.next_before}` }, "Older changes")
@@ -47,6 +52,6 @@ export function history(page, path) {
   }
 
   const load = () => getConfirmedOrLocal("znode/history", { path, limit: PAGE_CHANGES, ...(before && { before }) });
-  page.live(body, load, render, (error) => h("section.card", refusal(error)));
+  page.live(body, heldWhileSelected(body, load), render, (error) => h("section.card", refusal(error)));
   return body;
 }

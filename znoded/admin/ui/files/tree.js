@@ -1,15 +1,18 @@
-// The Tree tab: the children on one side, and the selected znode or its history on the other.
+// The Tree tab: the children on one side, and the selected znode, its history or its subtree on the other.
 
+import { changes } from "./changes.js";
 import { childList, parentOf } from "./children.js";
 import { get } from "./data.js";
 import { badge, card, facts, h, href, note, refusal, table } from "./dom.js";
 import { bytesOf, count, hexDump, readable, size, textOf, time } from "./format.js";
 import { history } from "./history.js";
+import { sizes } from "./sizes.js";
 
 export const title = "Tree";
 
 const PERMISSIONS = ["read", "write", "create", "delete", "admin"];
 const SHOWN_CHARACTERS = 200000;
+const OTHER_VIEWS = { history, changes, sizes };
 
 function breadcrumbs(path) {
   const names = path.split("/").filter(Boolean);
@@ -52,7 +55,7 @@ export function open(page) {
   const view = page.query.get("view") ?? "";
   const side = h("div", h("section.card", note("Loading…")));
   const body = h("div.stack");
-  const views = Object.entries({ "": "Value", raw: "Raw", hex: "Hex", history: "History" }).map(([name, label]) =>
+  const views = Object.entries({ "": "Value", raw: "Raw", hex: "Hex", history: "History", changes: "Subtree changes", sizes: "Sizes" }).map(([name, label]) =>
     h("a", { href: href("tree", path) + (name && `?view=${name}`), "aria-current": name === view && "page" }, label));
 
   // A znode without children is shown among its siblings.
@@ -78,6 +81,6 @@ export function open(page) {
     return h("section.card", refusal(error));
   };
   page.live(body, () => get("ui/api/znode", { path, have: value.mzxid }), show, refused);
-  const content = view === "history" ? history(page, path) : body;
+  const content = Object.hasOwn(OTHER_VIEWS, view) ? OTHER_VIEWS[view](page, path) : body;
   return [breadcrumbs(path), h("div.split", side, h("div.stack", h("nav.views", { "aria-label": "Views" }, views), content))];
 }

@@ -1,0 +1,48 @@
+// What the lists of changes say about each one: its kind, its author, and the command that undoes it.
+
+import { badge, h, note } from "./dom.js";
+
+const KINDS = { created: ["created", "good"], deleted: ["deleted", "bad"], data_changed: ["changed", "accent"] };
+const CAUSES = {
+  client: "a client", api: "a client of the native API", close: "the close of a session", expiry: "the expiry of a session",
+  ttl: "the end of a TTL", container: "the removal of an empty container", lock_delay: "the end of a lock-delay",
+  zookeeper: "a client of ZooKeeper", server: "the cluster",
+};
+const ABOUT_EPHEMERALS = ["close", "expiry", "lock_delay"];
+
+export const kindBadge = ({ kind }) => badge(...(KINDS[kind] ?? [kind.replace("acl_", "ACL "), "warn"]));
+
+export function author({ author: known }) {
+  if (!known) return h("span.muted", "an unknown author");
+  const logins = (known.logins ?? []).map((login) => h("div.mono", login));
+  const origin = [known.address, known.session].filter(Boolean).join(" · ");
+  return [!(known.cause === "client" && logins.length) && h("div", CAUSES[known.cause] ?? known.cause), logins, origin && h("div.muted", origin)].flat();
+}
+
+export const authorsNote = (changes) => changes.some((change) => change.author && !("session" in change.author))
+  && note("Only operators see the login, address and session behind a change.");
+
+/** One word for a POSIX shell. Characters that would not show as they are come from printf. */
+function quoted(word) {
+  if (/^[\w@%+=:,./-]+$/.test(word)) return word;
+  const octal = (text) => [...new TextEncoder().encode(text)].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+  const parts = word.split(/((?:(?! )[\p{C}\p{Z}])+)/u);
+  return parts.map((part, index) => (index % 2 ? `"$(printf '${octal(part)}')"` : part && `'${part.replaceAll("'", "'\\''")}'`)).join("");
+}
+
+/** To the revision before `first`. Null for what revert leaves alone: ephemerals and /zookeeper. */
+export function revertCommand(change, path, first = change.revision) {
+  const isEphemeral = (change.current ?? change.previous)?.stat.ephemeral_owner || ABOUT_EPHEMERALS.includes(change.author?.cause);
+  if (isEphemeral || /^\/zookeeper(\/|$)/.test(path)) return null;
+  return h("code.command", `znoded revert ${quoted(path)} --to ${BigInt(first) - 1n}`);
+}
+
+/** `load`, but it repeats its last answer while text in `element` is selected: a command must not change as it is copied. */
+export function heldWhileSelected(element, load) {
+  let last;
+  const isSelected = () => !getSelection().isCollapsed && element.contains(getSelection().anchorNode);
+  return async () => {
+    const answer = await load();
+    return (last = last && isSelected() ? last : answer);
+  };
+}

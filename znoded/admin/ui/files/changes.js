@@ -1,0 +1,51 @@
+// The changes of a subtree, newest first, with a mass deletion as one line.
+
+import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from "./authors.js";
+import { get, getConfirmedOrLocal, identity } from "./data.js";
+import { empty, h, href, note, refusal, table } from "./dom.js";
+import { plural, time } from "./format.js";
+
+const PAGE_CHANGES = 50;
+// The member reads a mass deletion to its beginning before it answers.
+const TIMEOUT_MS = 120000;
+const SAME_DELETION_MS = 10000;
+
+/** A subtree is deleted from its leaves up, and a small one is not folded: it was whole before the first of those. */
+function firstRevision(all, index) {
+  const { kind, path, revision } = all[index];
+  const below = all.slice(index + 1).filter((each) => each.path === path || each.path.startsWith(`${path}/`));
+  const end = below.findIndex((each) => each.kind !== "deleted" || all[index].time_ms - each.time_ms > SAME_DELETION_MS);
+  return (kind === "deleted" && below.slice(0, end < 0 ? undefined : end).at(-1)?.revision) || revision;
+}
+
+function row(change, index, all) {
+  const isFolded = change.count > 1;
+  const link = h("a.mono", { href: `${href("tree", change.path)}?view=${isFolded ? "changes" : "history"}` }, change.path);
+  return [
+    [h("div.nowrap", time(change.time_ms)), h("div.muted", isFolded ? `${change.revision} to ${change.last_revision}` : `${change.revision}`)],
+    [kindBadge(change), isFolded && h("div.nowrap", plural(change.count, "znode"))],
+    author(change), [h("div", link), revertCommand(change, change.path, firstRevision(all, index))],
+  ];
+}
+
+export function changes(page, path) {
+  const body = h("div.stack");
+  const cursor = page.query.get("cursor");
+  const address = `${href("tree", path)}?view=changes`;
+
+  const render = (answer) => [
+    h("section.card", answer.changes.length
+      ? [table(["Time and revision", "Change", "By", "Path, and how to undo it"], answer.changes.map(row)),
+        note("A command puts the whole subtree of its path back, so it undoes later changes there too. Add your --hosts and --admin."), authorsNote(answer.changes)]
+      : empty("No changes", "Nothing that you may read has changed here within the history that is kept.")),
+    answer.has_hidden && note("ACLs hide some changes from you."),
+    h("div.bar", cursor && h("a", { href: address }, "Newest changes"), answer.next
+      ? h("a", { href: `${address}&cursor=${answer.next}` }, "Older changes")
+      : h("span.muted", `The history goes back to revision ${answer.oldest_revision}.`)),
+  ];
+
+  const ask = (route, query) => get(route, query, identity.authorization, AbortSignal.any([page.signal, AbortSignal.timeout(TIMEOUT_MS)]));
+  const load = () => getConfirmedOrLocal("znode/changes", { path, limit: PAGE_CHANGES, ...(cursor && { cursor }) }, ask);
+  page.live(body, heldWhileSelected(body, load), render, (error) => h("section.card", refusal(error)));
+  return body;
+}

@@ -1,0 +1,54 @@
+// The Load tab: the busiest paths and clients of the whole cluster. The servers sample only while somebody looks.
+
+import { getConfirmedOrLocal } from "./data.js";
+import { badge, card, empty, h, href, note, refusal, sortLinks, table } from "./dom.js";
+import { plural, rounded, size } from "./format.js";
+
+export const title = "Load";
+
+const INTERVAL_MS = 2000;
+const ROWS = 20;
+const ORDERS = { all: "Busiest", reads: "Reads", writes: "Writes", bytes: "Bytes", events: "Watch events" };
+const RATES = ["Reads/s", "Writes/s", "Bytes/s", "Events/s"];
+const muted = (text) => h("span.muted", text);
+
+function rates(row, seconds) {
+  const perSecond = (number) => rounded(number / seconds);
+  return [perSecond(row.reads), perSecond(row.writes), size(Math.round(row.bytes / seconds)), perSecond(row.events)];
+}
+
+/** A name with `*` stands for many, so the link leads to their parent. */
+const foldedLink = (path) => h("a.mono", { href: href("tree", path.replace(/\/[^/]*\*.*$/s, "") || "/") }, path);
+
+function client({ session, login, address, process }) {
+  return [
+    session ? h("a.mono", { href: href("sessions", `/${session}`) }, session) : muted("no session"),
+    login ? h("span.mono", login) : muted("–"), address ? h("span.mono", address) : muted("–"), h("bdi", process),
+  ];
+}
+
+function overview(answer) {
+  const of = (row) => rates(row, answer.interval_ms / 1000);
+  const silent = answer.processes.filter((each) => each.error);
+  const paths = answer.paths.map((row) => [foldedLink(row.path), ...of(row)]);
+  if (answer.hidden) paths.push([muted("Paths that you may not read"), ...of(answer.hidden)]);
+  return [
+    h("div.tiles", of(answer.total).map((value, index) => h("section.card.tile", muted(RATES[index]), h("strong", value)))),
+    silent.length > 0 && card(badge(`The load of ${plural(silent.length, "server")} is missing`, "warn"),
+      note(silent.map((each) => h("div", h("bdi", each.name), `: ${each.error}`)))),
+    card("Paths", paths.length ? table(["Path", ...RATES], paths) : empty("No requests", "No client used a path in the last interval.")),
+    answer.clients.length > 0 && card("Clients", table(["Session", "Login", "Address", "Server", ...RATES], answer.clients.map((row) => [...client(row), ...of(row)]))),
+    card("Servers", table(["Server", ...RATES], answer.processes.filter((each) => !each.error).map((row) => [h("bdi", row.name), ...of(row)]))),
+    note(`Estimated from samples over ${answer.interval_ms / 1000} s. A * stands for many names, such as sequential ones.`),
+  ];
+}
+
+export function open(page) {
+  const path = page.path || "/";
+  const sort = Object.hasOwn(ORDERS, page.query.get("sort")) ? page.query.get("sort") : "all";
+  const body = h("div.stack");
+  const load = () => getConfirmedOrLocal("load", { path, sort, limit: ROWS, interval_ms: INTERVAL_MS });
+  page.live(body, load, overview, (error) => h("section.card", refusal(error)), INTERVAL_MS);
+  const heading = h("h1", "Load", path !== "/" && [" below ", h("bdi.mono", path)]);
+  return [h("div.bar", heading, sortLinks(ORDERS, sort, (order) => `${href("load", page.path)}?sort=${order}`)), body];
+}
