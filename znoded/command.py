@@ -43,6 +43,7 @@ SUBCOMMANDS = {
     "rebalance": "znoded.cli.rebalance:rebalance",
     "recover": "znoded.cli.recover:recover",
     "restore": "znoded.cli.restore:restore",
+    "revert": "znoded.cli.revert:revert",
     "rm": "znoded.cli.writing:rm",
     "serve": "znoded.cli.serve:serve",
     "sessions": "znoded.cli.sessions:sessions",

@@ -31,6 +31,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert "/scratch/a/b\n/scratch/a\n/scratch\n" in page.run("znoded rm", places)
     assert "world:anyone:r\n" in page.run("znoded acl", places)
     assert page.run("--diff", places).endswith("blue")
+    assert "\tgreen -> blue\n" in page.run("znoded revert", places)
     assert page.run("znoded load", places).startswith("6 created")
     sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "command-line.md").read_text(), re.S)[1]
     assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from znoded.tree.sequence import sequence_of
+from znoded.tree.znode import created_count, new_stat, parsed_stat, with_child_created, with_creates
 
 
 @pytest.mark.parametrize(
@@ -25,3 +26,9 @@ from znoded.tree.sequence import sequence_of
 )
 def test_the_number_is_what_the_server_appended(path: bytes, sequence: int | None) -> None:
     assert sequence_of(path) == sequence
+
+
+@pytest.mark.parametrize("creates", [0, 7, 1 << 30, (1 << 31) - 2])
+def test_the_next_number_follows_from_the_stat(creates: int) -> None:
+    node = with_child_created(with_creates(new_stat(1, 1, 0, 0), creates, 1), 2)
+    assert created_count(parsed_stat(node)) == creates + 1

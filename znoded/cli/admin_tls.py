@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import click
@@ -41,6 +41,17 @@ def side_tls_options(side: str) -> Callable[[Any], Any]:
 
 def _keep(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
     context.meta[f"znoded.{parameter.name}"] = value
+
+
+def given_files() -> dict[str, str]:
+    """The values of the running command's options, by `ca`, `cert` and `key`."""
+    meta = click.get_current_context().meta
+    return {name: file for name in reversed(_OPTIONS) if (file := meta.get(f"znoded.admin_{name}"))}
+
+
+def use_files(files: Mapping[str, str | None]) -> None:
+    """As if the running command had been given these."""
+    click.get_current_context().meta.update({f"znoded.admin_{name}": files.get(name) for name in _OPTIONS})
 
 
 def admin_context(side: str = "admin") -> ssl.SSLContext:

@@ -43,7 +43,8 @@ def restore(file: str, data_dir: str, member: int | None, identity: str | None, 
     try:
         with interrupted_by_sigterm():
             if is_data_directory(file):
-                restored = _from_directory(file, data_dir, member)
+                seed_from_directory(file, data_dir, member, "restore")
+                restored = file
             else:
                 restored = _from_archive(BackupSource(file, identity, s3_endpoint), data_dir, member)
     except ArchiveDamaged as error:
@@ -63,7 +64,7 @@ def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> st
     return f"zxid {archive.header.zxid:#x} of {archive.header.created} from {place}"
 
 
-def _from_directory(path: str, data_dir: str, member: int | None) -> str:
+def seed_from_directory(path: str, data_dir: str, member: int | None, verb: str) -> None:
     """The source is only read: it may be a read-only snapshot of a file system."""
     has_log = read_meta(path).initialised
     if os.path.exists(os.path.join(path, LOCATION_FILE)) and not contents_of(os.path.join(path, "log")):
@@ -72,7 +73,7 @@ def _from_directory(path: str, data_dir: str, member: int | None) -> str:
         _keep_members_out(path, held)
         names = _stored_files(path)
         total_bytes = sum(os.path.getsize(os.path.join(path, name)) for name in names)
-        advance = held.enter_context(byte_progress("restore", total_bytes))
+        advance = held.enter_context(byte_progress(verb, total_bytes))
         seed, files = held.enter_context(new_seed(data_dir, Origin.RESTORE, member)), Files()
         for name in names:
             files.copy(os.path.join(path, name), os.path.join(seed, name), advance)
@@ -81,7 +82,6 @@ def _from_directory(path: str, data_dir: str, member: int | None) -> str:
             _verify(seed, has_log)
         except (CheckpointDamaged, LogDamaged) as error:  # the copy is about to be deleted, so name the original
             raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(path, ""))) from error
-    return path
 
 
 def _verify(seed: str, has_log: bool) -> None:

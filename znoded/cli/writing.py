@@ -20,6 +20,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.repeats import repeated, wait_for_reconnect
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.tree_reader import SYSTEM, LiveTree, Walk, child_path, server_path, stat_fields
+from znoded.cli.undo_command import DeletionNotice
 from znoded.cli.zk_client import (
     Command,
     Connection,
@@ -176,7 +177,7 @@ def rm(
     version: int,
     as_json: bool,
 ) -> int:
-    """Delete a znode, or with -r a subtree."""
+    """Delete a znode, or with -r a subtree. On znoded, -r prints the command that brings it back."""
     if path == "/" and not (recursive and everything):
         raise click.ClickException("refusing to delete /; rm -r / --everything deletes all znodes below it")
     if server_path(connection, path) == SYSTEM:
@@ -187,12 +188,15 @@ def rm(
         tree = LiveTree(connection, client)
         paths = [] if force and not list(tree.read([path])) else [path]
         in_batches = 0
+        notice = DeletionNotice(connection, client, path)
+        walk = Walk(tree, path, depth=None if recursive else 0, system=False)
         if paths and (recursive or dry_run):
             paths = []
-            for znode, names in Walk(tree, path, depth=None if recursive else 0, system=False):
+            for znode, names in walk:
                 if znode.path != "/":
                     paths.append(znode.path)
                 if len(names) >= BATCH_CHILDREN and not dry_run:
+                    notice.show(skip_denied=bool(walk.denied))
                     in_batches += _delete_leaves(tree, znode.path, names)
             paths.reverse()
         if dry_run:
@@ -203,6 +207,8 @@ def rm(
                     print_line(each)
             return 0
         if recursive:
+            if paths:
+                notice.show(skip_denied=bool(walk.denied))
             done = write_each(tree, "deleting", paths, client.delete_async, missing_is_done=True, may_repeat=True)
         else:
             done = write_each(
