@@ -68,7 +68,7 @@ class Recording:
         """Only while there are `slices`. The path is empty for a request without one."""
         if len(path) > PATH_BYTES:
             path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
-        who = client.session_id, client.host, client.port, client.identities
+        who = client.session_id, client.host, client.port, login_of(client.identities)
         add_to(self.slices[-1].rows, (who, path), counts)
 
     def end_period(self, now_s: float) -> None:
@@ -140,5 +140,4 @@ def _encoded(rows: dict[Key, Counts]) -> dict[str, Any]:
         [indexes.setdefault(who, len(indexes)), path.decode(errors="replace"), *(round(each, 2) for each in counts)]
         for (who, path), counts in rows.items()
     ]
-    clients = [[session_id, host, port, login_of(identities)] for session_id, host, port, identities in indexes]
-    return {"clients": clients, "rows": encoded}
+    return {"clients": list(indexes), "rows": encoded}
