@@ -27,10 +27,10 @@ def test_a_periodic_flood_is_estimated_without_bias_at_a_bounded_cost(period):
             for index, weight in chooser.among(1000):
                 weights[(batch * 1000 + index) % period < period // 2] += weight
                 taken += 1
-        chooser.end_period(1)
+        chooser.end_period(1, is_close=True)
     assert weights.total() == pytest.approx(4_000_000, rel=0.03)
     assert weights[True] / weights.total() == pytest.approx(period // 2 / period, abs=0.02)
-    assert taken < 20 * sampler.SAMPLES + 3 * sampler.EXACT
+    assert taken < 20 * sampler.CLOSE_SAMPLES + 3 * sampler.EXACT
 
 
 @pytest.mark.parametrize("periods_s", [(1, 1), (2.5,)])
@@ -40,6 +40,15 @@ def test_it_is_exact_again_after_a_flood(periods_s):
     for elapsed_s in periods_s:
         chooser.end_period(elapsed_s)
     assert [weight for _, weight in chooser.among(3)] == [1, 1, 1]
+
+
+def test_a_viewer_gets_more_samples_at_once():
+    chooser = Sampler(Random(1))
+    list(chooser.among(100_000))
+    chooser.end_period(1)
+    assert len(list(chooser.among(50_000))) == pytest.approx(sampler.SAMPLES / 2, rel=0.3)
+    chooser.look_closely()
+    assert len(list(chooser.among(50_000))) == pytest.approx(sampler.CLOSE_SAMPLES / 2, rel=0.3)
 
 
 def test_the_parts_of_a_large_item_are_sampled_too():

@@ -272,7 +272,7 @@ class FrontEnd(Generic[BackendT]):
         self.batch_policy = BatchPolicy() if config.batch_delays else None
         self._ticking = LoopingCall(self._tick)
         self._ticking.clock = reactor
-        self.survey.on(recording.TOPIC, state.load.recording.answer)
+        self.survey.on(recording.TOPIC, state.load.answer)
         self.clients = Clients(
             self.admission,
             self.stats,

@@ -45,7 +45,8 @@ class Load:
         self._tree = tree
         self._clock = clock
         #: The reads that the pipeline answers in its loop; its other requests, and the API's; commands; events.
-        self.plain_reads, self.requests, self.commands, self._events = (Sampler(random) for _ in range(4))
+        self._samplers = [Sampler(random) for _ in range(4)]
+        self.plain_reads, self.requests, self.commands, self._events = self._samplers
         self.namespaces = Namespaces(lambda: tree.nodes)
         self.recording = Recording(clock, random)
         #: Whoever counts a sampler down calls `end_period` first, once this time has come.
@@ -55,10 +56,19 @@ class Load:
         """There is no timer: without requests there is nothing to do."""
         elapsed_s = now_s - self.period_ends_s + PERIOD_S
         self.period_ends_s = now_s + PERIOD_S
-        for sampler in (self.plain_reads, self.requests, self.commands, self._events):
-            sampler.end_period(elapsed_s)
         self.namespaces.end_period(elapsed_s)
         self.recording.end_period(now_s)
+        for sampler in self._samplers:
+            sampler.end_period(elapsed_s, bool(self.recording.slices))
+
+    def answer(self, question: Any) -> Any:
+        """That of the recording. A report covers a short time, so it needs more samples than the metrics do."""
+        was_recording = bool(self.recording.slices)
+        answer = self.recording.answer(question)
+        if self.recording.slices and not was_recording:
+            for sampler in self._samplers:
+                sampler.look_closely()
+        return answer
 
     def api_weight(self) -> int:
         """Pass one call of the native API: its weight, or 0 if it is not sampled."""

@@ -10,9 +10,10 @@ from typing import TypeVar
 T = TypeVar("T")
 
 PERIOD_S = 1.0
-#: Up to so many items in a period, every one is taken. Of more, about `SAMPLES` are.
+#: Up to so many items in a period, every one is taken. Of more, about `SAMPLES` are, or `CLOSE_SAMPLES`.
 EXACT = 5000
-SAMPLES = 1000
+SAMPLES = 250
+CLOSE_SAMPLES = 2000
 #: The stride grows by this factor when a period has many more items than the one before.
 STRIDE_GROWTH = 4
 #: Of one item with more parts, such as a large multi, about so many are looked at.
@@ -43,7 +44,7 @@ class Sampler:
         weight = self._stride
         self._estimate += weight
         self._spent += 1
-        if self._spent > (EXACT if weight == 1 else 2 * SAMPLES):
+        if self._spent > (EXACT if weight == 1 else 1.5 * CLOSE_SAMPLES):
             self._stride *= STRIDE_GROWTH
             self._spent = 0
         self._draw()
@@ -70,10 +71,15 @@ class Sampler:
             yield index, self.take()
         self.gap -= count - 1 - index
 
-    def end_period(self, elapsed_s: float) -> None:
+    def look_closely(self) -> None:
+        """Aim at `CLOSE_SAMPLES` for the rest of a period that began without."""
+        self._stride = ceil(self._stride * SAMPLES / CLOSE_SAMPLES)
+        self._draw()
+
+    def end_period(self, elapsed_s: float, is_close: bool = False) -> None:
         """Fit the stride to the period that has ended. A longer one than expected ended in silence."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
-        self._stride = ceil(count / SAMPLES) if count > EXACT else 1
+        self._stride = ceil(count / (CLOSE_SAMPLES if is_close else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
         self._draw()
 
