@@ -1,4 +1,4 @@
-"""`znoded du` through the admin listener. `tree_commands.py` has it through a client port."""
+"""`znoded du` through the admin listener and through a client port."""
 
 import pytest
 from kazoo.security import make_acl
@@ -12,7 +12,7 @@ from znoded.cli import du
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     with (
-        ServerProcess(tmp_path_factory.mktemp("du")) as process,
+        ServerProcess(tmp_path_factory.mktemp("du"), 'auth.sasl_users.bob = "secret"') as process,
         connected(process.address, auth_data=[("digest", "ann:pw")]) as client,
     ):
         client.create("/app/big/é [b]", bytes(3000), makepath=True)
@@ -30,10 +30,13 @@ def server(tmp_path_factory):
 def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, chroot, options):
     arguments = ("du", "/" if chroot else "/app", "--json", *options)
     both = Znoded(server.address + chroot, server.admin_port)
-    walked = Znoded(server.address + chroot)(*arguments)
+    hosts = Znoded(server.address + chroot)
+    with monkeypatch.context() as patch:
+        patch.setattr(du, "environment_of", lambda *_: {})  # as with ZooKeeper
+        walked = hosts(*arguments)
     assert both(*arguments, "--at", server.revision) == walked
     monkeypatch.delattr(du, "_walked")
-    assert both(*arguments) == walked
+    assert both(*arguments) == hosts(*arguments) == walked
     assert walked.status == (ANN[1] not in options)
 
 
@@ -55,3 +58,14 @@ def test_without_an_answer_from_the_admin_listener_only_given_hosts_are_used(ser
         True,
     )
     assert "does not answer" in Znoded(admin_port=closed).fails("du", "/local")
+
+
+def test_the_listener_of_another_cluster_is_not_believed(server, start_server):
+    other = start_server("")
+    done = Znoded(other.address, server.admin_port)("du", "/app")
+    assert (done.status, "another cluster" in done.err, "no such znode" in done.err) == (1, True, True)
+
+
+def test_a_listener_that_the_user_did_not_name_gets_no_sasl_password(server, monkeypatch):
+    monkeypatch.setattr(du, "admin_client", lambda *_: pytest.fail("the password would be sent in clear"))
+    assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000

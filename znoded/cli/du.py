@@ -19,6 +19,8 @@ from znoded.cli.admin_client import (
     admin_client,
     is_admin_given,
 )
+from znoded.cli.admin_discovery import ADMIN_KEY, environment_of, has_session, reached
+from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.moment import FORMS, Moment, MomentType, revision_of
 from znoded.cli.output import Coloured, counted, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
@@ -68,7 +70,7 @@ def du(
     at: Moment | None,
     as_json: bool,
 ) -> int:
-    """Show znodes, bytes and ephemerals per child, largest first. With --admin, the server counts: that is faster."""
+    """Show znodes, bytes and ephemerals per child, largest first."""
     query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else ROWS_MOST), order)
     if at is None:
         report = _present(connection, admin, data_dir, query)
@@ -87,23 +89,45 @@ def du(
 
 
 def _present(connection: Connection, admin: str, data_dir: str | None, query: Query) -> Report:
-    """If only one of `--hosts` and `--admin` is given, the other's default is not used: it may be another cluster's."""
-    has_hosts = bool(connection.hosts) or not is_admin_given()
-    report = None
-    if is_admin_given() or not connection.hosts:
-        try:
-            report = _from_server(connection, admin_client(admin, connection.auth, data_dir), query)
-        except click.ClickException as error:
-            if not has_hosts:
-                raise
-            if is_admin_given() and not isinstance(error, RequestFailed):
-                warn(f"counting through --hosts, since {error.message}")
-    if report is not None and not (has_hosts and report["denied_count"]):
-        return report
+    """With `--admin` alone, the default of `--hosts` is not used: it may be another cluster's."""
+    if is_admin_given() and not connection.hosts:
+        return _from_server(connection, admin_client(admin, connection.auth, data_dir), query)
     connection = replace(connection, token_dir=data_dir)
     with connection.open() as client:
         tree = LiveTree(connection, client)
+        try:
+            listener = _given_listener(tree, admin) if is_admin_given() else _named_listener(tree)
+            report = None if listener is None else _from_server(connection, listener, query)
+        except click.ClickException as error:
+            report = None
+            if is_admin_given() and not isinstance(error, RequestFailed):
+                warn(f"counting through --hosts, since {error.message}")
         return report if report is not None and _is_denied_too(tree, report) else _walked(tree, query)
+
+
+def _given_listener(tree: LiveTree, url: str) -> AdminClient:
+    connection = tree.connection
+    listener = admin_client(url, connection.auth, connection.token_dir)
+    if not has_session(listener, tree.client, connection.timeout_s):
+        raise AdminError(f"{listener.url} belongs to another cluster or cell")
+    return listener
+
+
+def _named_listener(tree: LiveTree) -> AdminClient | None:
+    """The one that the server names, if it is at the server's host and shows anybody that it knows this session.
+
+    The user did not choose it, so it gets no credentials that the client port keeps off the wire.
+    """
+    connection, client = tree.connection, tree.client
+    if (url := environment_of(connection, client).get(ADMIN_KEY)) is None:
+        return None
+    anonymous = AdminClient(reached(url, client))
+    if anonymous.host != client.handler.dialled[0] or not has_session(anonymous, client, DIAGNOSIS_TIMEOUT_S):
+        return None
+    is_in_clear = not connection.uses_tls and (connection.auth or "digest:").startswith("digest:")
+    if is_in_clear or anonymous.url.startswith("https:"):
+        return admin_client(anonymous.url, connection.auth, connection.token_dir)
+    return anonymous
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:
@@ -144,7 +168,7 @@ def _from_server(connection: Connection, admin: AdminClient, query: Query) -> Re
 def _walked(tree: TreeReader, query: Query) -> Report:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
-    with about(query.path), count_progress("Counting znodes", None) as advance:
+    with about(query.path), count_progress("Reading znodes", None) as advance:
         for (path, stat, *_), _ in Walk(tree, query.path):
             if stat is not None:
                 level = path.rstrip("/").count("/") - above

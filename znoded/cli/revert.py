@@ -14,6 +14,7 @@ import click
 
 from znoded.cli.access_rights import Rights
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags
+from znoded.cli.admin_discovery import has_session
 from znoded.cli.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
 from znoded.cli.moment import FORMS, Moment, MomentType, history_reach, revision_of
 from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, time_text, warn
@@ -32,7 +33,7 @@ from znoded.cli.tree_reader import (
     parent_path,
     server_path,
 )
-from znoded.cli.undo_command import has_session, present_revision, print_command, revert_command
+from znoded.cli.undo_command import present_revision, print_command, revert_command
 from znoded.cli.zk_client import Connection, about, connection_options, path_argument
 from znoded.platforms import require_posix
 

@@ -9,17 +9,16 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property
-from http import HTTPStatus
 from itertools import groupby
 from typing import Any
-from urllib.parse import urlsplit
 
 import click
 
 from znoded.cli.admin_client import DEFAULT_URL, URL_VARIABLE, AdminClient, AdminError, admin_client
+from znoded.cli.admin_discovery import ADMIN_KEY, ask_server, environment_of, has_session, reached
 from znoded.cli.admin_tls import given_files, use_files
-from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S, ask_word
-from znoded.cli.output import address_text, session_text, warn
+from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.cli.output import warn
 from znoded.cli.repeats import repeated
 from znoded.cli.zk_client import Connection
 from znoded.feature_level import BUILD_ID
@@ -39,17 +38,6 @@ def present_revision(connection: Connection, client: Any) -> int:
     _, (request,), _ = next(repeated(connection, client, ["/"], lambda path: [client.sync_async(path)]))
     connection.result(request)
     return int(client.last_zxid)
-
-
-def has_session(admin: AdminClient, client: Any, timeout_s: float) -> bool:
-    """Whether the admin listener is of the client's cluster. Raises AdminError."""
-    try:
-        admin.json("GET", f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}", timeout_s=timeout_s)
-    except AdminError as error:
-        if error.status != HTTPStatus.NOT_FOUND:
-            raise
-        return False
-    return True
 
 
 def revert_command(connection: Connection, admin_url: str, path: str, source: Sequence[str]) -> str:
@@ -125,32 +113,18 @@ def _borrow_tls_files(connection: Connection, admin_url: str) -> None:
 
 def _admin_url(connection: Connection, client: Any) -> str | None:
     """The user's admin listener, or else the one that the server names, or else the default port at its host."""
-    host, port = client.handler.dialled
-
-    def ask(word: bytes) -> str:
-        with suppress(OSError):
-            return ask_word((host, port), word, connection.tls_context, DIAGNOSIS_TIMEOUT_S)
-        return ""
-
-    environment = dict(line.partition("=")[::2] for line in ask(b"envi").splitlines())
-    is_znoded = "znoded.version" in environment or ("zookeeper.version" not in environment and BUILD_ID in ask(b"srvr"))
+    environment = environment_of(connection, client)
+    is_znoded = "znoded.version" in environment or (
+        "zookeeper.version" not in environment and BUILD_ID in ask_server(connection, client, b"srvr")
+    )
     if not is_znoded:
         return None
-    told, given = environment.get("znoded.admin"), os.environ.get(URL_VARIABLE)
+    told, given = environment.get(ADMIN_KEY), os.environ.get(URL_VARIABLE)
     if given:
         with suppress(click.ClickException):
             admin = admin_client(given, connection.auth, connection.token_dir)
             with suppress(AdminError):
                 if told and not has_session(admin, client, DIAGNOSIS_TIMEOUT_S):
-                    return _reached(told, host)
+                    return reached(told, client)
             return admin.url
-    return _reached(told or DEFAULT_URL.replace("127.0.0.1", "0.0.0.0"), host)
-
-
-def _reached(url: str, host: str) -> str:
-    """A listener on all interfaces is reached at the host of the client port."""
-    with suppress(ValueError):
-        parts = urlsplit(url)
-        if parts.port and (parts.hostname in ("0.0.0.0", "::") or (parts.hostname, host) == ("127.0.0.1", "localhost")):
-            return parts._replace(netloc=address_text(host, parts.port)).geturl()
-    return url
+    return reached(told or DEFAULT_URL.replace("127.0.0.1", "0.0.0.0"), client)
