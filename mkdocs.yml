@@ -67,6 +67,7 @@ nav:
       - web-page.md
       - logging.md
   - Fix it:
+      - incidents.md
       - troubleshooting.md
       - runbooks.md
       - network-faults.md
