@@ -192,6 +192,11 @@ def test_the_end_of_a_connection_leaves_nothing(house: ApiHouse, is_drained: boo
         connection.send("get?key=/")
         assert connection.results() == {2: "stopping", 3: "stopping", 4: "ok", 5: "stopping"}
         connection.http.channel.close_when_answered()
+        assert not connection.is_closed, "the next request of a busy client may be on its way"
+        connection.send("get?key=/")
+        assert connection.results() == {6: "stopping"}
+        house.clock.advance(multiplexer.QUIET_S + 0.01)
+        connection.http.channel.close_when_answered()
         assert connection.is_closed
     else:
         connection.send("get?key=/")

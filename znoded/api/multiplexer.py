@@ -36,6 +36,9 @@ PENDING_BYTES, PENDING_CALL_BYTES = 4 * MIB, 128
 RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
 #: After a stall this long, the client may have repeated elsewhere what is still unread here.
 STALL_S = multiplex.SILENCE_S - multiplex.HEARTBEAT_S
+#: A drain keeps a connection so long after its last call. A busy client's next one is then refused, and can be repeated
+#: elsewhere. Had it crossed the close, its outcome would be unknown to the client.
+QUIET_S = 0.25
 #: The scheduler's lane for ending calls.
 CANCEL_LANE = "API cancels"
 
@@ -239,13 +242,14 @@ class Multiplexer:
         return is_stalled
 
     def drain(self) -> None:
-        """Refuse new calls, end waits and streams with `stopping`, and close when no call is left."""
+        """Refuse new calls, end waits and streams with `stopping`, and close when it has been quiet."""
         self._is_draining = True
         for call in list(self._calls.values()):
             interrupt, call.interrupt = call.interrupt, None
             if interrupt is not None:
                 self._scheduler.run(interrupt, CANCEL_LANE)
-        if not self._calls and not self._pending and not self._decoder.buffered_bytes:
+        is_idle = not (self._calls or self._pending or self._decoder.buffered_bytes)
+        if is_idle and self._now_s() - self._used_s >= QUIET_S:
             self._close()
 
     def _close(self) -> None:
