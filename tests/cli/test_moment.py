@@ -47,6 +47,9 @@ def test_ages(seconds, texts):
         ("2026-03-01T13:05:30", "2026-03-01 14:05:30|2026-03-01 14:05:30 CET|14:05:30|13:05:30Z|13:05:30 UTC"),
         ("2026-03-01T13:05:30", "Sun Mar  1 14:05:30 CET 2026|Sun Mar  1 01:05:30 PM UTC 2026"),
         ("2026-03-01T13:05:30", "Sun 2026-03-01 13:05:30 UTC|Sun, 01 Mar 2026 13:05:30 GMT"),
+        ("2026-03-01T13:05:30", "Mar 01 14:05:30|Mar  1 13:05:30 UTC|2026/03/01 14:05:30|01/Mar/2026:08:05:30 -0500"),
+        ("2026-03-01T13:05:30", "Sun Mar 1 08:05:30 2026 -0500|Sun  1 Mar 14:05:30 CET 2026|13:05:30UTC"),
+        ("2025-12-31T22:59", "Dec 31 23:59:00|2025-12-31 11:59pm"),
         ("2026-03-01T13:05:30.250", "2026-03-01 14:05:30,250|2026-03-01T13:05:30.250000Z|14:05:30.25"),
         ("2026-03-01T13:05", "14:05|2:05pm|2:05 PM|today 14:05|2026-03-01 14:05"),
         ("2026-03-01T08:05", "9:05|09:05|2026-03-01 9:05"),
@@ -58,6 +61,23 @@ def test_times_without_a_zone_are_local(meant, texts):
     time_ms = round(datetime.fromisoformat(meant + "Z").timestamp() * 1000)
     for text in texts.split("|"):
         assert parse_moment(text, NOW) == Moment("time_ms", time_ms), text
+
+
+@pytest.mark.parametrize(
+    ("now", "text", "meant"),
+    [
+        ("01:45", "02:30", "01:30"),
+        ("01:45", "2026-10-25 02:30", "01:30"),
+        ("01:15", "02:30", "00:30"),
+        ("01:45", "02:30 CEST", "00:30"),
+        ("01:45", "Sun Oct 25 02:30:00 CET 2026", "01:30"),
+    ],
+)
+def test_the_hour_that_repeats_when_summer_time_ends(monkeypatch, now, text, meant):
+    monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+    time.tzset()
+    now, meant = (datetime.fromisoformat(f"2026-10-25T{each}Z") for each in (now, meant))
+    assert parse_moment(text, now) == Moment("time_ms", round(meant.timestamp() * 1000))
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from http import HTTPStatus
 from typing import Any, Literal, NamedTuple
 
@@ -21,8 +21,22 @@ _UNITS = {"s": "seconds?|secs", "m": "minutes?|mins", "h": "hours?|hrs?", "d": "
 _TIME_OF_DAY = re.compile(
     r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
 )
-#: As `date`, systemd and HTTP print a time, without the zone.
-_PRINTED = ("%a %b %d %H:%M:%S %Y", "%a %b %d %I:%M:%S %p %Y", "%a %Y-%m-%d %H:%M:%S", "%a, %d %b %Y %H:%M:%S")
+#: As `date`, git, systemd, HTTP and web servers' logs print a time, without the zone's name, and as people write it.
+_PRINTED = (
+    "%a %b %d %H:%M:%S %Y",
+    "%a %b %d %H:%M:%S %Y %z",
+    "%a %b %d %I:%M:%S %p %Y",
+    "%a %d %b %H:%M:%S %Y",
+    "%a %d %b %Y %I:%M:%S %p",
+    "%a %Y-%m-%d %H:%M:%S",
+    "%a, %d %b %Y %H:%M:%S",
+    "%a, %d %b %Y %H:%M:%S %z",
+    "%d/%b/%Y:%H:%M:%S %z",
+    "%Y-%m-%d %I:%M%p",
+    "%Y-%m-%d %I:%M %p",
+)
+#: As journalctl and syslog print it.
+_WITHOUT_YEAR = ("%b %d %H:%M:%S", "%b %d %H:%M:%S.%f", "%b %d %H:%M")
 
 
 class Moment(NamedTuple):
@@ -67,9 +81,7 @@ def _time(text: str, now: datetime) -> datetime:
     """Raises ValueError."""
     if text.startswith("@"):
         return datetime.fromtimestamp(float(text[1:]), UTC)
-    text, utc_count = re.subn(r" ?(?<![a-z])(?:utc|gmt)(?![\w+-])", "", text)
-    text = " ".join(word for word in text.split() if word.upper() not in time.tzname)
-    zone = UTC if utc_count else None
+    text, zone = _without_zone_name(text)
     if match := _TIME_OF_DAY.fullmatch(text):
         day, hour, rest, half, offset = match.groups(default="")
         if half and 1 <= int(hour) <= 12:
@@ -77,15 +89,43 @@ def _time(text: str, now: datetime) -> datetime:
         elif half or not rest:
             raise ValueError(text)
         clock = datetime.fromisoformat(f"{now.date()}T{hour:0>2}{rest}{offset.upper()}")
-        zone = clock.tzinfo or zone  # type: ignore[assignment]
+        zone = clock.tzinfo or zone
         today = datetime.combine(now.astimezone(zone).date(), clock.time(), zone)
-        is_yesterday = day == "yesterday" or (not day and today.timestamp() > now.timestamp() + 60)
-        return today - timedelta(days=is_yesterday)
+        days_back = {"today": [0], "yesterday": [1], "": [0, 1]}[day]
+        return _latest([today - timedelta(days=days) for days in days_back], now)
+    for form in _WITHOUT_YEAR:
+        with suppress(ValueError):
+            parsed = datetime.strptime(f"{now.year} {text}", f"%Y {form}").replace(tzinfo=zone)
+            is_last_year = parsed.month > now.month + 6
+            return _latest([parsed.replace(year=now.year - is_last_year)], now)
+    parsed = _dated(text)
+    return _latest([parsed.replace(tzinfo=parsed.tzinfo or zone)], now)
+
+
+def _without_zone_name(text: str) -> tuple[str, tzinfo | None]:
+    """Of names, only UTC and the local ones are clear. Each has its own offset, whatever the season."""
+    names = {time.tzname[1].lower(): -time.altzone, time.tzname[0].lower(): -time.timezone, "utc": 0, "gmt": 0}
+    for name, offset_s in names.items():
+        rest, count = re.subn(rf"(?:(?<=\d)| ){re.escape(name)}(?= |$)", "", text)
+        if count:
+            return rest, timezone(timedelta(seconds=offset_s))
+    return text, None
+
+
+def _dated(text: str) -> datetime:
+    """Raises ValueError."""
     for form in _PRINTED:
         with suppress(ValueError):
-            return datetime.strptime(text, form).replace(tzinfo=zone)
-    parsed = datetime.fromisoformat(re.sub(r"(?<=\d) (?=\d:)", " 0", text).upper())
-    return parsed.replace(tzinfo=parsed.tzinfo or zone)
+            return datetime.strptime(text, form)
+    text = re.sub(r"^(\d{4})/(\d\d)/", r"\1-\2-", text)
+    return datetime.fromisoformat(re.sub(r"(?<=\d) (?=\d:)", " 0", text).upper())
+
+
+def _latest(candidates: list[datetime], now: datetime) -> datetime:
+    """The latest that has passed, or else the earliest. When clocks are put back, a local time occurs twice."""
+    times = sorted((each.replace(fold=fold) for each in candidates for fold in (0, 1)), key=datetime.timestamp)
+    passed = [each for each in times if each.timestamp() <= now.timestamp() + 60]
+    return passed[-1] if passed else times[0]
 
 
 def revision_of(admin: AdminClient, moment: Moment) -> int:
