@@ -63,6 +63,17 @@ class TestOnZnoded(TreeCommands):
         for options in [], ["-r"], ["--diff"], ["--json"]:
             shown = znoded("history", "/p", *options, terminal=True)
             assert ("eve" in shown.out, "only operators" in shown.err) == (False, True)
+        assert "--recursive shows the revision" in znoded("history", "/p").err
+        assert not znoded("history", "/p/\u202e0").err
+        with connected(chrooted) as client:
+            client.add_auth("digest", "ann:pw")
+            client.create("/e", ephemeral=True)
+        assert znoded.json("history", "/e", *operator)[0]["author"] | {"session": None} == {
+            "cause": "close",
+            "session": None,
+            "logins": ["digest:ann"],
+            "address": "127.0.0.1",
+        }
         assert "no such znode" in znoded.fails("ls", "/p", "--at", "now")
         znoded.ok("create", "--parents", "/p" * 40)
         shown = znoded("history", "-r", "/p", terminal=True)

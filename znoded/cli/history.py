@@ -99,6 +99,8 @@ def history(
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
     elif not pages.shown:
         warn(f"{path}: no change since revision {pages.oldest}, the oldest that is kept")
+    if pages.had_children and not recursive:
+        warn(f"{path}: its children were deleted before it; --recursive shows the revision that has them all")
     if pages.hides_authors and is_terminal():
         warn("only operators see who made a change: give --data-dir, or the superuser as --auth")
     return 1 if pages.hidden else 0
@@ -112,7 +114,7 @@ class _Pages:
         self._chroot = connection.chroot
         self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
         self.shown = self.hidden = self.oldest = 0
-        self.hides_authors = self.has_more = False
+        self.hides_authors = self.has_more = self.had_children = False
 
     def of_znode(self) -> Iterator[Any]:
         return self._changes("/znode/history", "hidden", "next_before", "before")
@@ -136,6 +138,8 @@ class _Pages:
             for change in page["changes"]:
                 author = change.setdefault("author", None)
                 self.hides_authors |= author is not None and "session" not in author
+                if change["previous"] and not change["current"]:
+                    self.had_children |= change["previous"]["stat"]["cversion"] > 0
                 yield change
             if not self.has_more:
                 return

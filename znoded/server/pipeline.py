@@ -704,9 +704,11 @@ class Pipeline:
         connection.waiting().append((xid, None, time.monotonic()))
         now_ms = int(time.time() * 1000)
         connection.sequence += 1
-        self._backend.propose(
-            [HEAD.pack(now_ms, connection.session_id, connection.attach, connection.sequence, Op.CLOSE_SESSION, 0)]
+        identities = connection.identities_record  # for the history, as the author of its ephemerals' deletion
+        head = HEAD.pack(
+            now_ms, connection.session_id, connection.attach, connection.sequence, Op.CLOSE_SESSION, len(identities)
         )
+        self._backend.propose([head + identities])
 
 
 def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
