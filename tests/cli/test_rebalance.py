@@ -73,6 +73,7 @@ def test_connections_are_spread_and_sessions_ephemerals_and_locks_are_kept(clust
         assert rebalance(cluster[0])[1]["closed"] == 0
     assert "admin request POST '/rebalance/move?within_ms=20' by the operator token" in cluster[2].log()
     assert "worker 1: closing" in cluster[0].log()
+    assert "a second signal" not in cluster[0].log(), "no member is stopping"
 
 
 def test_clients_that_know_one_member_are_reported(cluster):
@@ -96,6 +97,8 @@ def test_the_excess_of_api_connections_is_closed_once(cluster):
         status, report = rebalance(cluster[0], "--rate", 100)
         assert (status, report["api_closed"]) == (0, 4)
         wait_until(lambda: column(rebalance(cluster[0], "--dry-run")[1], "api_before") == [0, 2, 0])
+        out = Znoded(admin_port=cluster[0].admin_port).ok("rebalance", "--data-dir", cluster[0].data_dir)
+        assert "closed 0 connections; the members are even\nclosed 1 connection of the native API" in out
 
 
 def test_it_needs_an_operator_and_members_that_exist(cluster):
@@ -119,3 +122,5 @@ def test_a_member_that_is_down_is_left_out_unless_its_port_is_silent(cluster):
         done = znoded("rebalance", *token, "--rate", 100)
         assert (done.status, done.out.splitlines()[:3]) == (0, ["1\t4\t2", "2\t0\t2", "3\t-\t-"]), done
         assert "left out: member 3 is not connected" in done.err
+    status, report = rebalance(cluster[0], 1, 3)
+    assert (status, report["even"], report["stopped"]) == (1, False, "fewer than two members can take part")

@@ -215,7 +215,9 @@ class _Run:
             for number, row in before.items()
         ]
         closed = {"closed": self._plan.closed_count, "api_closed": self._api_closed_count}
-        return {"members": rows, **closed, "even": not self._excess(self.members)}
+        counted_count = sum(not row["problem"] for row in self.members.values())
+        is_even = counted_count >= min(2, len(self.members)) and not self._excess(self.members)
+        return {"members": rows, **closed, "even": is_even}
 
 
 def _is_silent(address: tuple[str, int]) -> bool:
@@ -235,5 +237,8 @@ def _print(report: dict[str, Any], dry_run: bool) -> None:
     if dry_run:
         print_line("nothing was closed (--dry-run)")
     else:
-        closed = counted(report["closed"] + report["api_closed"], "connection")
+        closed = counted(report["closed"], "connection")
         print_line(f"closed {closed}; the members are {'even' if report['even'] else 'not even'}")
+        if report["api_closed"]:
+            closed = counted(report["api_closed"], "connection")
+            print_line(f"closed {closed} of the native API, once; --dry-run shows in a minute whether they are even")

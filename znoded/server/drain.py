@@ -41,8 +41,6 @@ class Drain:
         self._limit_s = (duration_ms + grace_ms) / 1000
         self._per_second = len(self._waiting) / (duration_ms / 1000)
         self.done: Deferred[str] = Deferred(lambda _done: self._end("was cut short"))
-        text = "draining {count} client connections within {ms} ms (client.drain_ms); a second signal ends the drain"
-        log.info(text, count=len(self._waiting), ms=duration_ms)
         self._timer = reactor.callLater(0, self._step)
 
     def _step(self) -> None:

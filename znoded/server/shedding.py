@@ -20,8 +20,6 @@ from znoded.tree.sessions import Session
 
 #: The topics of the survey.
 COUNT, SHED = "count connections", "shed connections"
-#: ZooKeeper's least with its default tick. A Java client may have a third of it behind it, and pauses for up to 2 s.
-TIMEOUT_MS_LEAST = 4_000
 #: Sessions offered in one answer, without and with ephemerals each.
 OFFERED = 500
 #: A connection that is not answered this long after its turn is closed anyway: its pings are not read meanwhile.
