@@ -15,7 +15,7 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN
-from tests.server_process import ServerProcess
+from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli import conditional_writes, revert, tree_reader
 from znoded.cli.conditional_writes import Writer
@@ -23,6 +23,7 @@ from znoded.cli.kazoo_requests import multi
 from znoded.cli.zk_client import Connection
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
+from znoded.testing.certificates import make_certificates
 from znoded.tree.acl import OPEN_ACL
 
 READ_ONLY = [make_acl("world", "anyone", read=True)]
@@ -422,6 +423,13 @@ def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, clien
     assert printed(done.err)[-2:] == ["--admin", f"http://127.0.0.1:{server.admin_port}"]
 
 
+def test_rm_guesses_no_admin_listener(forgetful):
+    znoded = Znoded(forgetful.address)
+    znoded.ok("create", "/unnamed")
+    told = znoded("rm", "-r", "/unnamed").err
+    assert ("ZNODED_ADMIN" in told, "--admin" in told) == (True, False)
+
+
 def test_a_member_without_the_new_routes_is_read_znode_by_znode(znoded, client):
     create_all(client, ["/a", "/a/b", "/a/b/c"])
     was, command = state(client), printed(znoded("rm", "-r", "/a").err)
@@ -447,3 +455,25 @@ def test_from_a_backup(server, znoded, client, tmp_path):
         znoded.ok("revert", "/a", "--from-backup", place, "-y", *ANN)
         assert state(client) == was
     assert client.create("/a/item-", sequence=True) == "/a/item-0000000002"
+
+
+@pytest.mark.slow
+def test_a_tenant_over_tls_and_a_worker(tmp_path):
+    files, port = make_certificates(tmp_path), free_port()
+    tls = f'certificate = "{files.server_certificate}", private_key = "{files.server_key}"'
+    tls += f', client_ca = "{files.ca_certificate}"'
+    toml = (
+        f'client.workers = 1\nclient.drain_ms = 0\nclient.tls = {{listen = ["tcp:{port}:interface=127.0.0.1"], {tls}}}'
+    )
+    (tmp_path / "server").mkdir()
+    toml += f'\nadmin.tls = {{{tls}, client_auth = "want", port_unification = true}}'
+    with ServerProcess(tmp_path / "server", toml) as server:
+        znoded, ann = Znoded(), f"digest:{ONLY_ANN[0].id.id}"
+        login = "--tls-ca", files.ca_certificate, "--tls-cert", files.client_certificate, "--tls-key", files.client_key
+        hosts = "--hosts", f"localhost:{port}", *login
+        znoded.ok("tenant", "set", "t", "--grant", "writer", ann, *hosts, "--data-dir", server.data_dir)
+        znoded.ok("create", "-p", "/t/a/b", "kept", *hosts, *ANN)
+        command = printed(znoded("rm", "-r", "/t/a", *hosts, *ANN).err)
+        assert "permission denied" in znoded.fails(*command, "-y")
+        znoded.ok(*command, "-y", *ANN)
+        assert znoded.ok("get", "/t/a/b", *hosts, *ANN) == "kept"

@@ -33,9 +33,9 @@ class BackupTree:
         self.connection = connection
         try:
             if is_data_directory(source.place):
-                self.place, self._tree = source.place, _read_data_directory(source.place)
+                self.place, created, self._tree = source.place, "", _read_data_directory(source.place)
             else:
-                self.place, _, self._tree = read_backup(source, "reading the backup")
+                self.place, created, self._tree = read_backup(source, "reading the backup")
             if self._tree.migration is not None and not self._tree.migration.has_whole_tree:
                 raise BackupError("it was taken before the whole tree had come from ZooKeeper")
         except ArchiveDamaged as error:
@@ -45,7 +45,7 @@ class BackupTree:
                 printable(f"cannot read {source.place}: {error}; nothing was changed")
             ) from error
         self.revision = self._tree.zxid
-        self.time_ms = self._tree.time_ms
+        self.name = f"the backup of {created}" if created else f"the backup in {self.place}"
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         tree = self._tree

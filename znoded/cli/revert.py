@@ -17,7 +17,7 @@ from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags
 from znoded.cli.admin_discovery import has_session
 from znoded.cli.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
 from znoded.cli.moment import FORMS, Moment, MomentType, history_reach, revision_of
-from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, time_text, warn
+from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.repeats import when_available
 from znoded.cli.revert_plan import WAY_IN, Difference, Plan, Refusal, State, stat_of
@@ -99,7 +99,7 @@ def revert(
         from znoded.cli.backup_tree import BackupTree
 
         target = stored = BackupTree(connection, BackupSource(backup, identity, s3_endpoint))
-        revision, name = stored.revision, f"the backup {stored.place} of {time_text(stored.time_ms)}"
+        revision, name = stored.revision, stored.name
         source = ["--from-backup", "-" if backup == "-" else stored.place]
         source += [
             *(["--identity", identity] if identity else []),

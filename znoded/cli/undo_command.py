@@ -48,7 +48,7 @@ def revert_command(connection: Connection, admin_url: str, path: str, source: Se
             words += [flag] if value is True else [flag, value]
     if connection.auth == "kerberos":
         words += ["--auth", "kerberos"]
-    if connection.hosts or admin_url != DEFAULT_URL or os.environ.get(URL_VARIABLE):
+    if admin_url and (connection.hosts or admin_url != DEFAULT_URL or os.environ.get(URL_VARIABLE)):
         words += ["--admin", admin_url]
     for name, file in given_files().items():
         words += [f"--admin-{name}", file]
@@ -93,7 +93,9 @@ class DeletionNotice:
             admin_url, revision = self._start
             options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
             if (command := revert_command(self._connection, admin_url, self._path, options)) != self._printed:
-                print_command(self._connection, f"the subtree is whole at revision {revision}; to get it back", command)
+                heading = f"the subtree is whole at revision {revision}; to get it back"
+                heading += "" if admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
+                print_command(self._connection, heading, command)
                 self._printed = command
 
 
@@ -112,7 +114,10 @@ def _borrow_tls_files(connection: Connection, admin_url: str) -> None:
 
 
 def _admin_url(connection: Connection, client: Any) -> str | None:
-    """The user's admin listener, or else the one that the server names, or else the default port at its host."""
+    """The user's admin listener, or else the one that the server names. None: it is not znoded.
+
+    Empty if it is unknown. It is not guessed: the command would send its login there.
+    """
     environment = environment_of(connection, client)
     is_znoded = "znoded.version" in environment or (
         "zookeeper.version" not in environment and BUILD_ID in ask_server(connection, client, b"srvr")
@@ -127,4 +132,6 @@ def _admin_url(connection: Connection, client: Any) -> str | None:
                 if told and not has_session(admin, client, DIAGNOSIS_TIMEOUT_S):
                     return reached(told, client)
             return admin.url
-    return reached(told or DEFAULT_URL.replace("127.0.0.1", "0.0.0.0"), client)
+    if told:
+        return reached(told, client)
+    return "" if connection.hosts else DEFAULT_URL
