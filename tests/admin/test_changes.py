@@ -16,6 +16,7 @@ from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeCha
 from znoded.feature_level import Level
 from znoded.http.reads import Reads
 from znoded.tree.acl import digest_id
+from znoded.tree.jumps import Gap, Jumps
 
 ANN = (b"digest", digest_id(b"ann:pw"))
 PRIVATE = only(*ANN)
@@ -177,3 +178,17 @@ def test_times_and_ages(house, monkeypatch):
     }.items():
         answer = house.admin.json(f"/znode/revision?{query}")[1]
         assert (answer["revision"], answer["oldest_time_ms"]) == (revision, first_ms), query
+
+
+def test_a_time_that_a_restore_has_lost_is_refused(house, monkeypatch):
+    house.ann.create(b"/a")
+    last_kept, backed_up_ms = house.tree.zxid, house.now_ms
+    house.now_ms += 60_000
+    house.tree.base += 1000
+    house.tree.zxid += 1000
+    house.ann.delete(b"/a")
+    house.tree.jumps = Jumps((Gap(last_kept, house.tree.zxid),))
+    monkeypatch.setattr(changes, "wall_ms", lambda: house.now_ms + 1000)
+    status, answer = house.admin.json(f"/znode/revision?time_ms={backed_up_ms + 1}")
+    assert (status, answer["error"].endswith(f"the last revision before it is {last_kept}")) == (410, True)
+    assert house.admin.json(f"/znode/revision?time_ms={house.now_ms}")[1]["revision"] == house.tree.zxid

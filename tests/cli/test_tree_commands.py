@@ -74,6 +74,10 @@ class TestOnZnoded(TreeCommands):
             "logins": ["digest:ann"],
             "address": "127.0.0.1",
         }
+        with connected(chrooted) as client:
+            for path in [client.create(f"/q/{number}", makepath=True) for number in range(5)]:
+                client.delete(path)
+        assert "\t/q\t-\t5 znodes below it, all there" in znoded.ok("history", "-r", "/q")
         assert "no such znode" in znoded.fails("ls", "/p", "--at", "now")
         znoded.ok("create", "--parents", "/p" * 40)
         shown = znoded("history", "-r", "/p", terminal=True)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from http import HTTPStatus
 
 from znoded.admin.sessions import session_text
 from znoded.admin.znodes import version_fields
+from znoded.http.errors import RouteError
 from znoded.http.reads import Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
 from znoded.net.wall_clock import wall_ms
@@ -45,6 +47,10 @@ class Changes:
                 revision = self._tree.zxid
             elif oldest_time_ms <= time_ms < now_ms:
                 revision = history.revision_at(time_ms)
+        for gap in self._tree.jumps.gaps:
+            if revision is not None and 0 <= gap.last_kept < revision < gap.first_new:
+                message = f"a restore or recovery lost that time; the last revision before it is {gap.last_kept}"
+                raise RouteError(HTTPStatus.GONE, "compacted", message)
         times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms}
         return {"revision": revision, "oldest_revision": history.oldest, **times}
 

@@ -149,12 +149,15 @@ class _Deletions:
     first_revision: int = 0
     first_time_ms: int = 0
     count: int = 0
+    #: Whether `path` is one of them, and not only their common ancestor.
+    includes_path: bool = False
     listed: list[tuple[int, Answer]] = field(default_factory=list)
 
     def add(self, block: Block, place: int) -> None:
         path = block.paths[place]
         while self.path not in (path, b"/") and not path.startswith(self.path + b"/"):
-            self.path = parent_of(self.path)
+            self.path, self.includes_path = parent_of(self.path), False
+        self.includes_path |= path == self.path
         self.first_revision, self.first_time_ms = block.revisions[place], block.time_ms(place)
         self.count += 1
 
@@ -166,7 +169,8 @@ class _Deletions:
     def entry(self) -> Answer:
         """Its revision is that of the first deletion: all were there just before it."""
         first = {"revision": self.first_revision, "kind": "deleted", "time_ms": self.first_time_ms}
-        folded = {"path": self.path.decode(), "count": self.count, "last_revision": self.last_revision}
+        where = {"path": self.path.decode(), "includes_path": self.includes_path}
+        folded = {**where, "count": self.count, "last_revision": self.last_revision}
         return {**first, "previous": None, "current": None, "author": self.author, **folded}
 
 

@@ -167,7 +167,8 @@ def _author_text(author: Any) -> str | None:
 def _folded_text(change: Any) -> str | None:
     if change.get("count", 1) == 1:
         return None
-    return f"{change['count']} znodes, all there at revision {change['revision'] - 1}"
+    where = "" if change["includes_path"] else " below it"
+    return f"{change['count']} znodes{where}, all there at revision {change['revision'] - 1}"
 
 
 def _row(change: Any) -> tuple[object, ...]:
