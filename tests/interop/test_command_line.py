@@ -49,5 +49,11 @@ def test_status_needs_only_the_default_four_letter_word(zookeeper):
     assert (server["role"], server["version"][:2]) == ("standalone", "3.")
 
 
+def test_rm_offers_no_revert(zookeeper):
+    znoded = Znoded(zookeeper)
+    znoded.ok("create", "-p", "/no-history/child")
+    assert znoded("rm", "-r", "/no-history") == (0, b"", "")
+
+
 def test_the_probe(zookeeper):
     assert Znoded(zookeeper).json("drill", "--probe", "--count", 1, "--listen", f"127.0.0.1:{free_port()}")["ok"]
