@@ -35,7 +35,7 @@ LOCAL = {
     "time_ms",
     "undo",
 }
-LOCAL |= {"dirty", "dirty_bytes", "_identities", "_sender"}
+LOCAL |= {"dirty", "dirty_bytes", "_identities", "_sender", "author"}
 
 
 def at_level(level=Level.SAFETY):

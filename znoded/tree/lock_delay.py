@@ -92,9 +92,7 @@ def keep(tree: Tree, path: bytes) -> None:
     tree.link(kept, parent, owner_of(node))
     if acl is not None:
         tree.replace_acl(kept, acl)
-    tree.history.add(
-        (zxid, tree.time_ms, _NODE_CREATED, kept, b"", node, acl, parent_node[PARENT_END], tree.author, None)
-    )
+    tree.history.record(_NODE_CREATED, kept, b"", node, acl, parent_node[PARENT_END])
     tree.events.append((_NODE_CREATED, kept, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:

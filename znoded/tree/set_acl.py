@@ -42,20 +42,7 @@ def set_acl(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     before, node = node, with_next_aversion(node)
     tree.replace(path, node)
     acl_before = kept_acl(tree.acls.get(path))
-    tree.history.add(
-        (
-            tree.zxid,
-            tree.time_ms,
-            ChangeKind.ACL_CHANGED,
-            path,
-            before,
-            node,
-            acl_before,
-            b"",
-            tree.author,
-            tree.kinds.get(path),
-        )
-    )
+    tree.history.record(ChangeKind.ACL_CHANGED, path, before, node, acl_before)
     tree.history.acl_changed(tree.zxid)
     tree.replace_acl(path, acl)
     return stat_of(node)

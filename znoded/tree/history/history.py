@@ -125,6 +125,12 @@ class History(HistorySearch):
         #: No ACL has changed after this revision.
         self.last_acl_revision = 0
 
+    def record(self, kind: int, path: bytes, before: bytes, after: bytes, acl: Acls | None, end: bytes = b"") -> None:
+        """Add a change of the command that is being applied, see Record. The common writes call `add` themselves."""
+        tree = self._tree
+        lifetime = tree.kinds.get(path) if before else None
+        self.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
+
     def acl_changed(self, revision: int) -> None:
         """An ACL changed: the zxids in a Stat do not tell."""
         self.last_acl_revision = revision

@@ -161,20 +161,7 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     acl = put_acl(tree, path, create.acl)
     if create.op in (Op.CREATE_CONTAINER, Op.CREATE_TTL):
         tree.replace_kind(path, CONTAINER if create.op == Op.CREATE_CONTAINER else max(1, create.ttl_ms))
-    tree.history.add(
-        (
-            txn.zxid,
-            txn.time_ms,
-            _CREATED,
-            path,
-            b"",
-            node,
-            acl,
-            parent_node[PARENT_END],
-            tree.author,
-            tree.kinds.get(path),
-        )
-    )
+    tree.history.record(_CREATED, path, b"", node, acl, parent_node[PARENT_END])
     tree.events += ((_CREATED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
@@ -209,8 +196,7 @@ def _set_data(tree: Tree, txn: Txn, change: SetData) -> bytes:
         node = with_version(node, change.version)
     acl = tree.acls.get(path)
     tree.replace(path, node)
-    tree.history.add(
-        (txn.zxid, txn.time_ms, _DATA_CHANGED, path, before, node, acl, b"", tree.author, tree.kinds.get(path))
+    tree.history.record(_DATA_CHANGED, path, before, node, acl)
     )
     tree.events.append((_DATA_CHANGED, path, acl))
     if tree.quotas:
@@ -226,20 +212,7 @@ def _set_acl(tree: Tree, txn: Txn, change: SetAcl) -> bytes:
     path, before = change.path, _existing(tree, change.path)
     node, acl_before = with_next_aversion(before), kept_acl(tree.acls.get(path))
     tree.replace(path, node)
-    tree.history.add(
-        (
-            txn.zxid,
-            txn.time_ms,
-            ChangeKind.ACL_CHANGED,
-            path,
-            before,
-            node,
-            acl_before,
-            b"",
-            tree.author,
-            tree.kinds.get(path),
-        )
-    )
+    tree.history.record(ChangeKind.ACL_CHANGED, path, before, node, acl_before)
     tree.history.acl_changed(txn.zxid)
     put_acl(tree, path, change.acl)
     return stat_of(node)

@@ -87,7 +87,7 @@ def post_notice(tree: Tree, name: bytes, placement: Placement) -> None:
         return
     node, acl = with_data(before, encode_buffer(text), tree.zxid, tree.time_ms), tree.acls.get(path)
     tree.replace(path, node)
-    tree.history.add((tree.zxid, tree.time_ms, DATA_CHANGED, path, before, node, acl, b"", tree.author, None))
+    tree.history.record(DATA_CHANGED, path, before, node, acl)
     tree.events.append((DATA_CHANGED, path, acl))
 
 
@@ -103,18 +103,5 @@ def _add_child(tree: Tree, item: Item) -> None:
     tree.replace(parent, with_child_created(parent_node, tree.zxid))
     tree.replace_created(parent, next_count(tree.created.get(parent, 0)))
     load(tree, item)
-    tree.history.add(
-        (
-            tree.zxid,
-            tree.time_ms,
-            CREATED,
-            item.path,
-            b"",
-            item.node,
-            item.acl,
-            parent_node[PARENT_END],
-            tree.author,
-            None,
-        )
-    )
+    tree.history.record(CREATED, item.path, b"", item.node, item.acl, parent_node[PARENT_END])
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
