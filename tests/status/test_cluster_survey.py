@@ -17,6 +17,7 @@ class Process:
     def __init__(self, world, name, member=None):
         self.world, self.name, self.member = world, name, member
         self.links, self.asked, self.is_silent, self.fault = {}, [], False, ""
+        self.hop_s = HOP_S
         self.survey = ClusterSurvey(world.clock, lambda: name, member, lambda: list(map(self.neighbour, self.links)))
         self.survey.on("echo", self._answer)
         self.survey.on("act", self._answer, members_only=True)
@@ -29,7 +30,7 @@ class Process:
         def send(message):
             self.world.sent.append(message)
             if not other.is_silent:
-                self.world.clock.callLater(HOP_S, other.survey.received, other.neighbour(self), message)
+                self.world.clock.callLater(other.hop_s, other.survey.received, other.neighbour(self), message)
 
         return Neighbour(other, self.links[other], other.name, send, other.fault, other.member)
 
@@ -90,6 +91,25 @@ def test_a_silent_process_costs_only_its_own_answers(world):
     assert world.members[0].ask() == dict.fromkeys(NAMES[:-1], 1) | late
     world.b.is_silent = world.members[2].is_silent = False
     assert world.members[0].ask() == dict.fromkeys(NAMES, 1)
+
+
+def timed_ask(world):
+    began_s = world.clock.seconds()
+    return world.members[0].ask(), world.clock.seconds() - began_s
+
+
+def test_a_process_that_hangs_delays_only_the_first_question(world):
+    world.b.is_silent = world.members[2].is_silent = True
+    (first, first_s), (second, second_s) = timed_ask(world), timed_ask(world)
+    assert (second, first_s, second_s < 0.5) == (first, 3, True)
+
+
+def test_a_process_whose_answer_came_late_is_waited_for_again(world):
+    slow = world.members[2]
+    slow.hop_s = 4
+    assert timed_ask(world)[0]["member 3"] == "did not answer in time"
+    slow.hop_s = 2
+    assert timed_ask(world)[0]["member 3"] == 1
 
 
 def test_a_neighbour_with_a_fault_is_sent_nothing(world):

@@ -43,6 +43,8 @@ TIMEOUT_MS = 3_000
 TIMEOUT_SHARE = 0.85
 #: A question with less time is not passed on, which also ends one that circles between proxies.
 TIMEOUT_MS_LEAST = 50
+#: A neighbour that has missed a round and has said nothing since may hang. It is waited for only so long.
+SILENT_TIMEOUT_S = 0.2
 #: The rounds that a process begins for one topic are so far apart, and further after large answers.
 PAUSE_S = 0.1
 #: It may run ahead of that by so much, so that a few callers at once do not wait.
@@ -124,6 +126,8 @@ class ClusterSurvey:
         self._neighbours = neighbours
         self._topics: dict[str, _Topic] = {}
         self._rounds: dict[int, _Round] = {}
+        #: The keys of the neighbours that have missed a round, and have sent no message since.
+        self._silent: set[Hashable] = set()
         self._numbers = itertools.count(secrets.randbits(48))  # an answer may be to the process before a restart
 
     def on(self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False) -> None:
@@ -148,6 +152,7 @@ class ClusterSurvey:
 
     def received(self, source: Neighbour, message: bytes) -> None:
         """A neighbour has sent a message. An invalid one is dropped."""
+        self._silent.discard(source.key)
         match decode(message):
             case Ask() as ask:
                 self._asked(source, ask)
@@ -156,6 +161,8 @@ class ClusterSurvey:
                 if not begun.missing:
                     begun.timer.cancel()
                     self._end(number)
+                else:
+                    self._shorten(begun)
 
     # ---- the questions of this process
 
@@ -210,8 +217,9 @@ class ClusterSurvey:
         places = set(Place) - ({Place.PROXY} if topic.members_only else set())
         if source and source.place is Place.ABOVE:
             places.remove(Place.ABOVE)
-        rows, missing = [self._own_row(topic, question)], {}
-        for each in self._neighbours():
+        rows, missing, neighbours = [self._own_row(topic, question)], {}, self._neighbours()
+        self._silent &= {each.key for each in neighbours if not each.fault}
+        for each in neighbours:
             if each.place not in places or (source and each.key == source.key):
                 continue
             if fault := each.fault or ("is too far away" if timeout_ms < TIMEOUT_MS_LEAST else ""):
@@ -221,15 +229,20 @@ class ClusterSurvey:
         if not missing:
             then(rows)
             return
-        self._rounds[number] = _Round(
-            rows, missing, self._reactor.callLater(timeout_ms / 1000, self._end, number), then
-        )
+        timer = self._reactor.callLater(timeout_ms / 1000, self._end, number)
+        self._rounds[number] = _Round(rows, missing, timer, then)
+        self._shorten(self._rounds[number])
         message = encode_ask(Ask(number, name, question, timeout_ms))
         for each in list(missing.values()):
             each.send(message)
 
+    def _shorten(self, begun: _Round) -> None:
+        if begun.missing.keys() <= self._silent and begun.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S:
+            begun.timer.reset(SILENT_TIMEOUT_S)
+
     def _end(self, number: int) -> None:
         rows, missing, _, then = self._rounds.pop(number)
+        self._silent.update(missing)
         then([*rows, *(self._failed("did not answer in time", each) for each in missing.values())])
 
     def _own_row(self, topic: _Topic, question: str) -> Row:
