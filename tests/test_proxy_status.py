@@ -144,17 +144,22 @@ def test_every_server_has_what_zabbix_reads(tier):
     assert not metrics(tier.edge).keys() & {"znoded_commit_count_total", "znoded_fsync_duration_seconds_count"}
 
 
+def connect_once(server, session_id=0, password=b""):
+    """The session's id and password. Unlike a client library, it never comes back for the session."""
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as connection:
+        connection.sendall(struct.pack(">iiqiqi16s", 44, 0, 0, 40_000, session_id, 16, password))
+        return struct.unpack(">12xq4x16s", connection.recv(40, socket.MSG_WAITALL))
+
+
 def test_the_leader_counts_the_sessions_that_are_resumed_elsewhere(tier):
     leader = next(member for member in tier.cell if member.mode() == "leader")
     before = [monitor(member)["revalidate_count"] for member in tier.cell]
-    with connected(leader.address) as client:
-        session_id, password = client.client_id
-        request = struct.pack(">iqiqi16s", 0, 0, 10_000, session_id, 16, password)
-        for server in (*tier.cell, tier.edge):
-            if server is not leader:
-                with socket.create_connection(("127.0.0.1", server.port), timeout=30) as connection:
-                    connection.sendall(struct.pack(">i", len(request)) + request)
-                    assert password in connection.recv(100)
+    session = connect_once(leader)
+    for server in (*tier.cell, tier.edge):
+        if server is not leader:
+            connect_once(server)  # now it has applied the previous resumption; otherwise its own could lose to that
+            assert connect_once(server, *session) == session
+    connect_once(leader)
     grown = [monitor(member)["revalidate_count"] - count for member, count in zip(tier.cell, before, strict=True)]
     assert grown == [3 * (member is leader) for member in tier.cell]
 
