@@ -93,6 +93,8 @@ def test_a_recording_is_bounded_and_ends_when_nobody_looks():
         ("/l/0123456789abcdef0123456789abcdef__lock__0000000001", "/l/*__lock__*"),
         ("/l/_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001", "/l/_c_*-lock-*"),
         ("/l/x-72057594037927936-0000000001", "/l/x-*-*"),
+        ("/l/0123456789abcdef0123456789abcdef-39be49c8-lock-0000000071__lock__0000000072", "/l/*-*-lock-*__lock__*"),
+        ("/q/web-12-feed-0000000001", "/q/web-12-feed-*"),
         ("/brokers/ids/12", "/brokers/ids/12"),
         ("/", "/"),
     ],

@@ -9,8 +9,8 @@ from znoded.status.load.recording import ANY
 from znoded.status.load.rows import Counts, add_to, largest_share, total
 
 _SEQUENTIAL = re.compile(rb"[0-9]{10}\Z")
-#: What Kazoo and Curator put into a sequential name, to find it again: a UUID, or a session id as ZooKeeper's recipes.
-_UNIQUE = re.compile(rb"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}|(?<=-)[0-9]{15,20}(?=-)")
+#: What recipes put into a sequential name, to find it again: a UUID, or another long number, decimal or hexadecimal.
+_UNIQUE = re.compile(rb"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}|(?<=-)[0-9a-f]{8,}(?=[-_])")
 #: Of more children than this, those with less than this share of every measure are one row.
 CROWD = 20
 SMALL_SHARE = 0.05
