@@ -146,11 +146,34 @@ def test_others_see_only_what_they_could_find_and_read(house):
     assert (set(by_path(anybody)), anybody["hidden"]["reads"]) == ({"/a", "/a/*"}, 5)
     assert [(row["login"], row["reads"]) for row in anybody["clients"]] == [(None, 2)]
     assert set(by_path(own)) == {"/a", "/a/*", "/vault", "/vault/open", "/vault/*", "/t/x", "/t/*"}
-    assert (own["hidden"], own["clients"][0]["login"]) == (None, "digest:ann")
+    assert (own["hidden"], own["clients"][0]["login"]) == (None, None)
     assert set(by_path(operator)) == {path.decode() for path in paths}
+    assert [(each["operator"], each["path_hidden"]) for each in (own, operator)] == [(False, False), (True, False)]
     for end in guesses:
         report = end()
+        assert report["path_hidden"]
         assert not any((*report["total"].values(), report["paths"], report["clients"], report["processes"][0]["reads"]))
+
+
+def test_no_sum_tells_the_size_of_a_hidden_znode(house):
+    house.write(private(1, b"/a/key", "ann"))
+    ann, ends = house.user("ann"), [begin(house, "path=/a", user) for user in ("", SUPER)]
+    ann.send(set_data(1, b"/a/key", b"x" * 1000), get_data(2, b"/a"))
+    anybody, operator = (end() for end in ends)
+    assert anybody["hidden"] == {"reads": 0, "writes": 1, "bytes": 0, "events": 0}
+    for report, size_bytes in ((anybody, 75), (operator, 75 + 1006)):
+        assert [each["bytes"] for each in (report["total"], *report["processes"])] == [size_bytes] * 2
+
+
+@pytest.mark.parametrize(
+    ("query", "user", "logins"),
+    [("", "ann:guess", [None]), ("path=/a", "", []), ("", SUPER, ["digest:ann"]), ("path=/a", SUPER, ["digest:ann"])],
+)
+def test_only_operators_learn_a_login_or_who_writes_a_path(house, query, user, logins):
+    ann, end = house.user("ann"), begin(house, query, user)
+    ann.send(set_data(1, b"/a"))
+    report = end()
+    assert (by_path(report), [row["login"] for row in report["clients"]]) == ({"/a": (0, 1)}, logins)
 
 
 def test_processes_without_a_usable_answer_are_named(house, monkeypatch):

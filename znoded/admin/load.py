@@ -15,7 +15,7 @@ from znoded.http.errors import bad_request
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
 from znoded.status.cluster_survey import ClusterSurvey
-from znoded.status.load.recording import ANY, MAX_INTERVAL_S, PATH_BYTES, login_of
+from znoded.status.load.recording import ANY, MAX_INTERVAL_S, PATH_BYTES
 from znoded.status.load.rows import MEASURES, ZERO, Counts, add_to, total
 from znoded.tree.acl import SUPER
 from znoded.tree.paths import nearest
@@ -53,25 +53,34 @@ class LoadReports:
         if not sees_all:
             await self._reads.barrier(is_serializable=call.is_serializable)  # the ACLs must be the present ones
         shown = (lambda path: path) if sees_all else _Sight(self._reads.tree, viewer).shown
-        if top != b"/" and shown(top) != top:
+        is_top_hidden = top != b"/" and shown(top) != top
+        if is_top_hidden:
             rows = {}  # even a sum would tell what exists there
-            processes = [process._replace(counts=ZERO) for process in processes]
+        by_process: dict[str, Counts] = {}
         paths: dict[bytes, Counts] = {}
         clients: dict[NamedClient, Counts] = {}
         hidden: list[Counts] = []
-        own_login = login_of(viewer.identities)
+        is_operator = call.is_operator
         for (client, path), counts in rows.items():
             if (seen := shown(path)) is None:
-                hidden.append(counts)
+                reads, writes, _, events = counts
+                hidden.append((reads, writes, 0, events))  # bytes per request would tell the size of a hidden znode
+                add_to(by_process, client.process, hidden[-1])
                 continue
+            add_to(by_process, client.process, counts)
             if seen:
                 add_to(paths, seen, counts)
-            add_to(clients, client if sees_all else _for_others(client, own_login), counts)
+            if is_operator:
+                add_to(clients, client, counts)
+            elif top == b"/":  # the clients of one path are its authors
+                add_to(clients, _for_others(client), counts)
         return {
             "interval_ms": interval_ms,
             "path": top.decode(),
             "sort": sort,
-            "total": _figures(total(list(rows.values()))),
+            "operator": is_operator,
+            "path_hidden": is_top_hidden,
+            "total": _figures(total(list(by_process.values()))),
             "paths": [
                 {"path": path.decode(), **_figures(counts)}
                 for path, counts in _first(folded(paths, top, depth), sort, limit)
@@ -79,7 +88,8 @@ class LoadReports:
             "clients": [{**_named(client), **_figures(counts)} for client, counts in _first(clients, sort, limit)],
             "hidden": _figures(total(hidden)) if hidden else None,
             "processes": [
-                {"name": each.name, "error": each.error or None, **_figures(each.counts)} for each in processes
+                {"name": name, "error": error or None, **_figures(by_process.pop(name, ZERO))}
+                for name, error in processes
             ],
         }
 
@@ -105,10 +115,11 @@ class _Sight:
         return path if found == path else found.rstrip(b"/") + b"/" + ANY
 
 
-def _for_others(client: NamedClient, own_login: str) -> NamedClient:
-    """`/sessions` shows anybody the address of a session, and nothing shows a login or who calls the API."""
-    if client.login and client.login == own_login:
-        return client
+def _for_others(client: NamedClient) -> NamedClient:
+    """`/sessions` shows anybody the address of a session, and nothing shows a login or who calls the API.
+
+    That includes the viewer's own login: with another password, anybody can be a digest user of any name.
+    """
     return client._replace(login="", host=client.host if client.session_id else "")
 
 

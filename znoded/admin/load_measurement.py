@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from znoded.net.reactor_types import Reactor
 from znoded.status.cluster_survey import ClusterSurvey, Reply
 from znoded.status.load.recording import MIN_SLICE_S, TOPIC
-from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned, total
+from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned
 from znoded.tree.paths import check_path
 
 #: The rows of all processes together that a measurement keeps.
@@ -40,7 +40,6 @@ class Process(NamedTuple):
 
     name: str
     error: str
-    counts: Counts
 
 
 class Measured(NamedTuple):
@@ -94,7 +93,7 @@ class Measurements:
                     error = "gave an answer that cannot be read"
             for key, counts in own.items():
                 add_to(rows, key, counts)
-            processes.append(Process(reply.name, error, total(list(own.values()))))
+            processes.append(Process(reply.name, error))
         return Measured(thinned(rows, MERGED_ROWS, self._random), processes)
 
 
