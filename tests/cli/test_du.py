@@ -32,7 +32,7 @@ def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, 
     both = Znoded(server.address + chroot, server.admin_port)
     hosts = Znoded(server.address + chroot)
     with monkeypatch.context() as patch:
-        patch.setattr(du, "environment_of", lambda *_: {})  # as with ZooKeeper
+        patch.setattr("znoded.cli.admin_discovery.environment_of", lambda *_: {})  # as with ZooKeeper
         walked = hosts(*arguments)
     assert both(*arguments, "--at", server.revision) == walked
     monkeypatch.delattr(du, "_walked")

@@ -21,6 +21,7 @@ from tests.proxy_process import ProxyProcess
 from tests.server_process import ROOT
 from tests.support.waiting import wait_for_value, wait_until
 from tests.test_proxy_status import word
+from znoded.cli.top import NO_OPERATOR, PATH_HIDDEN
 
 pytestmark = pytest.mark.slow
 
@@ -31,9 +32,14 @@ ODD = "/app/[bold]a\u202e b"
 def tier(tmp_path_factory):
     folder = tmp_path_factory.mktemp("top")
     with ExitStack() as stack:
-        cell = stack.enter_context(CellProcesses(folder, lambda _number: ""))
+        cell = CellProcesses(folder, lambda _number: "")
         toml = '[client]\ndrain_ms = 0\nworkers = 1\n[proxy]\nname = "edge"\n'
-        proxy = stack.enter_context(ProxyProcess(folder / "edge", cell.peer_addresses[:1], toml))
+        proxy = ProxyProcess(folder / "edge", cell.peer_addresses[:1], toml)
+        for process in (*cell, proxy):  # all at once
+            process.launch()
+            stack.callback(process.kill)
+        cell.wait_until_it_serves()
+        proxy.wait_until(proxy.serves)
         addresses = [member.address for member in cell] + [proxy.address] * 2
         clients = [stack.enter_context(connected(each, auth_data=[("digest", "ann:pw")])) for each in addresses]
         clients[0].create(ODD, makepath=True)
@@ -68,23 +74,33 @@ def test_a_report_has_the_clients_of_every_process(tier):
     ):
         report = wait_for_value(
             lambda znoded=znoded, options=options: znoded.json("top", "--interval", 0.2, *options),
-            lambda found: {each["session"] for each in found["clients"]} == sessions,
+            lambda found: (
+                {each["session"] for each in found["clients"]} == sessions
+                and [each["error"] for each in found["processes"]] == [None] * 5
+            ),
         )
         assert [each["path"] for each in report["paths"]] == [ODD]
         assert {each["login"] for each in report["clients"]} == {login}
-        assert [each["error"] for each in report["processes"]] == [None] * 5
 
 
 def test_a_pipe_gets_escaped_lines_with_paths_below_the_chroot(tier):
-    znoded = Znoded(f"{tier.cell[0].address}/app", tier.cell[0].admin_port)
-    text = wait_for_value(lambda: znoded.ok("top", "-n", 1, "--interval", 0.2), lambda found: "client" in found)
+    znoded = Znoded(f"{tier.cell[0].address}/app")  # the member names its admin listener
+    options = "-n", 1, "--interval", 0.2, "--data-dir", tier.cell[0].data_dir
+    text = wait_for_value(lambda: znoded.ok("top", *options), lambda found: "client" in found)
     total, path, client = (line.split("\t") for line in text.splitlines())
     assert (total[0], path[0], path[-1], client[0]) == ("total", "path", "/[bold]a\\u202e b", "client")
+
+
+def test_it_says_what_it_hides_from_one_who_is_no_operator(tier):
+    for options, is_hidden in (((), True), (("--data-dir", tier.cell[0].data_dir), False)):
+        done = tier.znoded("top", "/missing", "--once", "--interval", 0.1, *options, terminal=True)
+        assert (done.status, PATH_HIDDEN in done.err, NO_OPERATOR in done.err) == (0, is_hidden, is_hidden)
 
 
 def test_the_reads_of_a_worker_are_in_its_parents_metrics(tier):
     tier.clients[0].create("/counted")
     for client in tier.clients[3:]:
+        client.sync("/")
         client.get("/counted")
     wait_until(lambda: "zk_cnt_counted_read_per_namespace\t2\n" in word(tier.proxy, "mntr"))
 
@@ -108,7 +124,7 @@ def test_the_live_view_survives_a_resize_and_the_loss_of_members_and_restores_th
         wait_until(has_come)
 
     resize(5, 30)
-    command = [sys.executable, "-c", MAIN, "top", "--interval", "0.2"]
+    command = [sys.executable, "-c", MAIN, "top", "--interval", "0.2", "--data-dir", tier.cell[0].data_dir]
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environment) as process:
         try:
             shows("sorted by all")

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
-from znoded.cli.admin_client import AdminClient, AdminError
+from znoded.cli.admin_client import AdminClient, AdminError, admin_client
 from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S, ask_word
 from znoded.cli.output import address_text, session_text
 from znoded.cli.zk_client import Connection
@@ -47,3 +47,19 @@ def reached(url: str, client: Any) -> str:
         if parts.port and (parts.hostname in ("0.0.0.0", "::") or (parts.hostname, host) == ("127.0.0.1", "localhost")):
             return parts._replace(netloc=address_text(host, parts.port)).geturl()
     return url
+
+
+def named_listener(connection: Connection, client: Any) -> AdminClient | None:
+    """The one that the server names, if it is at the server's host and shows anybody that it knows this session.
+
+    The user did not choose it, so it gets no credentials that the client port keeps off the wire.
+    """
+    if (url := environment_of(connection, client).get(ADMIN_KEY)) is None:
+        return None
+    anonymous = AdminClient(reached(url, client))
+    if anonymous.host != client.handler.dialled[0] or not has_session(anonymous, client, DIAGNOSIS_TIMEOUT_S):
+        return None
+    is_in_clear = not connection.uses_tls and (connection.auth or "digest:").startswith("digest:")
+    if is_in_clear or anonymous.url.startswith("https:"):
+        return admin_client(anonymous.url, connection.auth, connection.token_dir)
+    return anonymous

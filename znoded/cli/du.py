@@ -19,8 +19,7 @@ from znoded.cli.admin_client import (
     admin_client,
     is_admin_given,
 )
-from znoded.cli.admin_discovery import ADMIN_KEY, environment_of, has_session, reached
-from znoded.cli.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.cli.admin_discovery import has_session, named_listener
 from znoded.cli.moment import FORMS, Moment, MomentType, revision_of
 from znoded.cli.output import Coloured, counted, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
@@ -96,7 +95,7 @@ def _present(connection: Connection, admin: str, data_dir: str | None, query: Qu
     with connection.open() as client:
         tree = LiveTree(connection, client)
         try:
-            listener = _given_listener(tree, admin) if is_admin_given() else _named_listener(tree)
+            listener = _given_listener(tree, admin) if is_admin_given() else named_listener(connection, client)
             report = None if listener is None else _from_server(connection, listener, query)
         except click.ClickException as error:
             report = None
@@ -111,23 +110,6 @@ def _given_listener(tree: LiveTree, url: str) -> AdminClient:
     if not has_session(listener, tree.client, connection.timeout_s):
         raise AdminError(f"{listener.url} belongs to another cluster or cell")
     return listener
-
-
-def _named_listener(tree: LiveTree) -> AdminClient | None:
-    """The one that the server names, if it is at the server's host and shows anybody that it knows this session.
-
-    The user did not choose it, so it gets no credentials that the client port keeps off the wire.
-    """
-    connection, client = tree.connection, tree.client
-    if (url := environment_of(connection, client).get(ADMIN_KEY)) is None:
-        return None
-    anonymous = AdminClient(reached(url, client))
-    if anonymous.host != client.handler.dialled[0] or not has_session(anonymous, client, DIAGNOSIS_TIMEOUT_S):
-        return None
-    is_in_clear = not connection.uses_tls and (connection.auth or "digest:").startswith("digest:")
-    if is_in_clear or anonymous.url.startswith("https:"):
-        return admin_client(anonymous.url, connection.auth, connection.token_dir)
-    return anonymous
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:

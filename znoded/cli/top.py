@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlencode
@@ -15,19 +15,29 @@ from urllib.parse import urlencode
 import click
 from rich.cells import cell_len
 
-from znoded.cli.admin_client import TIMEOUT_S, AdminClient, AdminError
-from znoded.cli.cluster_view import cluster_options, required
+from znoded.cli.admin_client import (
+    TIMEOUT_S,
+    AdminClient,
+    AdminError,
+    admin_address_flags,
+    admin_client,
+    is_admin_given,
+)
+from znoded.cli.admin_discovery import named_listener
+from znoded.cli.cluster_view import required
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.screen import Line, full_screen
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
-from znoded.cli.zk_client import Connection, checked_path
+from znoded.cli.zk_client import Connection, checked_path, connection_options
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)
 CLIENT_FIELDS = ("session", "login", "address", "process")
 ROWS = 20
 HIDDEN = "(hidden: needs an operator's credentials)"
+NO_OPERATOR = "logins, and the clients of a PATH, are only shown to operators: give --data-dir or --auth"
+PATH_HIDDEN = "not counted: this path does not exist or you may not read it; an operator sees its load"
 #: In a narrow terminal a login is cut to this, so that the columns behind it stay in view.
 NARROW_COLUMNS, NARROW_CELL = 120, 16
 
@@ -48,7 +58,9 @@ class _Source:
             report = self.admin.json("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
         except AdminError as error:
             if error.status == HTTPStatus.NOT_FOUND:
-                raise AdminError(f"{error.message}; znoded top needs a server that is newer than 0.4") from None
+                raise AdminError(
+                    f"{self.admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4"
+                ) from None
             raise
         for named in (report, *report["paths"]):
             named["path"] = named["path"].removeprefix(self.chroot) or "/"
@@ -72,10 +84,12 @@ class _Source:
 @click.option("--depth", type=click.IntRange(0, 64), help="Sum up subtrees, this many levels below PATH.")
 @click.option("--once", is_flag=True, help="Print one report, also in a terminal.")
 @json_option
-@cluster_options
+@admin_address_flags
+@connection_options
 def top(
     connection: Connection,
-    admin: AdminClient | None,
+    admin: str,
+    data_dir: str | None,
     path: str,
     sort: str,
     limit: int | None,
@@ -95,7 +109,8 @@ def top(
         "limit": limit or (100 if is_live else ROWS),
         "interval_ms": round(interval * 1000),
     }
-    source = _Source(required(admin), query if depth is None else {**query, "depth": depth}, connection.chroot)
+    listener = _listener(replace(connection, token_dir=data_dir), admin)
+    source = _Source(listener, query if depth is None else {**query, "depth": depth}, connection.chroot)
     source.ask()
     if is_live:
         _show_live(source)
@@ -103,6 +118,17 @@ def top(
         print_json(source.report)
     else:
         _print(source.report)
+
+
+def _listener(connection: Connection, url: str) -> AdminClient:
+    """With `--hosts` alone, the default of `--admin` is not used: it may be another cluster's."""
+    if is_admin_given() or not connection.hosts:
+        return admin_client(url, connection.auth, connection.token_dir)
+    with connection.open() as client:
+        try:
+            return required(named_listener(connection, client))
+        except AdminError as error:
+            raise AdminError(f"{error.message}; give another admin listener with --admin URL") from None
 
 
 def _print(report: Any) -> None:
@@ -113,6 +139,8 @@ def _print(report: Any) -> None:
         for headings, *rows in (paths, clients):
             print()
             print_table(headings, rows)
+        if not report["operator"]:
+            warn(NO_OPERATOR)
     else:
         print_table((), [("total", *(report["total"][each] for each in MEASURES), report["path"])])
         print_table((), [("path", *row) for row in paths[1:]] + [("client", *row) for row in clients[1:]])
@@ -137,7 +165,8 @@ def _summary(report: Any) -> str:
 
 
 def _missing(report: Any) -> list[str]:
-    return [f"not counted: {each['name']} {each['error']}" for each in report["processes"] if each["error"]]
+    silent = [f"not counted: {each['name']} {each['error']}" for each in report["processes"] if each["error"]]
+    return [PATH_HIDDEN, *silent] if report["path_hidden"] else silent
 
 
 def _show_live(source: _Source) -> None:
@@ -158,6 +187,8 @@ def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
     notes = [f"out of date, retrying: {error}"] if error else []
     if missing := _missing(report):
         notes.append("; ".join(missing))
+    if not report["operator"]:
+        notes.append(NO_OPERATOR)
     keys = f"sorted by {report['sort']}; keys: (a)ll (r)eads (w)rites (b)ytes (e)vents (q)uit"
     lines: list[Line] = [(_summary(report), True), (keys, False), *((note, True) for note in notes)]
     paths, clients = _tables(report)
