@@ -197,7 +197,6 @@ def _set_data(tree: Tree, txn: Txn, change: SetData) -> bytes:
     acl = tree.acls.get(path)
     tree.replace(path, node)
     tree.history.record(_DATA_CHANGED, path, before, node, acl)
-    )
     tree.events.append((_DATA_CHANGED, path, acl))
     if tree.quotas:
         quota.count(tree, path, 0, len(node) - len(before))
