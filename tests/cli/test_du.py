@@ -6,7 +6,7 @@ from kazoo.security import make_acl
 from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN
 from tests.server_process import ServerProcess, free_port
-from znoded.cli import du
+from znoded.cli import admin_discovery, du
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, 
     both = Znoded(server.address + chroot, server.admin_port)
     hosts = Znoded(server.address + chroot)
     with monkeypatch.context() as patch:
-        patch.setattr("znoded.cli.admin_discovery.environment_of", lambda *_: {})  # as with ZooKeeper
+        patch.setattr(admin_discovery, "environment_of", lambda *_: {})  # as with ZooKeeper
         walked = hosts(*arguments)
     assert both(*arguments, "--at", server.revision) == walked
     monkeypatch.delattr(du, "_walked")
@@ -67,5 +67,5 @@ def test_the_listener_of_another_cluster_is_not_believed(server, start_server):
 
 
 def test_a_listener_that_the_user_did_not_name_gets_no_sasl_password(server, monkeypatch):
-    monkeypatch.setattr(du, "admin_client", lambda *_: pytest.fail("the password would be sent in clear"))
+    monkeypatch.setattr(admin_discovery, "admin_client", lambda *_: pytest.fail("the password would be sent in clear"))
     assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000
