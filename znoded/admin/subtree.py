@@ -7,7 +7,7 @@ import posixpath
 import sys
 from collections.abc import Sequence
 
-from znoded.admin.znodes import znode_fields
+from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE_ZNODES, Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
@@ -38,7 +38,7 @@ class Subtree:
         await (reads.barrier() if revision is None else reads.past_revision(revision))
         revision = self._tree.zxid if revision is None else revision
         reads.znode(root, identities, revision)
-        listing = _Listing(self._tree, root, revision, identities)
+        listing, known = _Listing(self._tree, root, revision, identities), known_identities(call)
         page: list[Answer] = []
         answer = {"path": root.decode(), "revision": revision, "znodes": page}
         page_bytes = 0
@@ -52,9 +52,10 @@ class Subtree:
                         continue
                     if len(page) == limit or page_bytes >= PAGE_BYTES:
                         return {**answer, "more": True}
-                    fields = znode_fields(self._tree, found, identities) if listing.shows(found) else {"denied": True}
+                    is_shown = listing.shows(found)
+                    fields = znode_fields(self._tree, found, identities, known) if is_shown else {"denied": True}
                     page.append({"path": found.path.decode(errors="replace"), **fields})
-                    page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * ("stat" in fields)
+                    page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * is_shown
                 if nodes and reached == nodes[-1].path and (hidden := listing.hidden_at(parent_of(reached))):
                     reached = hidden + b"/\xff"
             if unsorted is not None:

@@ -35,7 +35,7 @@ class Znodes:
     async def znode(self, call: Call) -> Answer:
         """Value, Stat and ACL."""
         found, revision = await self._readable(call)
-        fields = znode_fields(self._tree, found, call.viewer.identities)
+        fields = znode_fields(self._tree, found, call.viewer.identities, known_identities(call))
         return {"path": found.path.decode(), "revision": revision, **fields}
 
     async def children(self, call: Call) -> Answer:
@@ -48,9 +48,14 @@ class Znodes:
         return {"path": path.decode(), "revision": revision, "count": count, "children": names, "more": more}
 
 
-def znode_fields(tree: Tree, found: PastNode, identities: Identities) -> Answer:
+def known_identities(call: Call) -> Identities:
+    """Those whose hashes are shown without ADMIN. The viewer's own come from the password that it sent."""
+    return call.viewer.identities if call.number("own_hash", 0, 1) else ()
+
+
+def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> Answer:
     """The value, the Stat, the ACL and the kind of a znode that these identities may read, in JSON."""
-    acl = _acl(found.acl, tree.may_see_hashes(found.path, found.acl, identities))
+    acl = _acl(found.acl, tree.may_see_hashes(found.path, found.acl, identities), known)
     return {
         **version_fields(found.node),
         "acl": acl,
@@ -66,14 +71,14 @@ def version_fields(node: bytes) -> Answer:
     return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": stat}
 
 
-def _acl(acl: Acls | None, is_admin: bool) -> list[Answer]:
+def _acl(acl: Acls | None, is_admin: bool, known: Identities) -> list[Answer]:
     """As getACL answers: only a viewer with ADMIN sees the hashes of digest identities."""
     if acl is None:
         return [{"scheme": "world", "id": "anyone", "perms": 31}]
     entries = []
     for perms, scheme, acl_id in acl:
         name = (acl_id or b"").decode(errors="replace")
-        if scheme == b"digest" and not is_admin:
+        if scheme == b"digest" and not is_admin and (scheme, acl_id) not in known:
             name = name.partition(":")[0] + ":x"
         entries.append({"scheme": (scheme or b"").decode(errors="replace"), "id": name, "perms": perms})
     return entries

@@ -95,10 +95,12 @@ class LiveTree:
 class PastTree:
     """The tree as it was at one revision."""
 
-    def __init__(self, connection: Connection, admin: AdminClient, revision: int) -> None:
+    def __init__(self, connection: Connection, admin: AdminClient, revision: int, *, own_hash: bool = False) -> None:
+        """With `own_hash`, an ACL shows the password hash of the caller's login also without ADMIN."""
         self.connection = connection
         self._admin = admin
         self.revision = revision
+        self._options = {"revision": revision, **({"own_hash": 1} if own_hash else {})}
         #: The subtree that is being walked, and one page of it: the znodes, and the names by their parents.
         self._walked: str | None = None
         self._page: dict[str, Znode] = {}
@@ -151,7 +153,7 @@ class PastTree:
                 return names
 
     def _ask(self, route: str, path: str, **parameters: object) -> Any:
-        query = urlencode({"path": server_path(self.connection, path), "revision": self.revision, **parameters})
+        query = urlencode({"path": server_path(self.connection, path), **self._options, **parameters})
         try:
             ask = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
             return when_available(self.connection, ask)
