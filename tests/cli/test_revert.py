@@ -2,9 +2,11 @@
 
 import json
 import os
+import re
 import subprocess
-import sys
-from contextlib import contextmanager
+import tempfile
+from contextlib import ExitStack, contextmanager
+from http.client import HTTPConnection
 from unittest.mock import patch
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -56,6 +58,11 @@ def client(session):
     session.chroot = ""
     session.chroot = session.create("/test-", sequence=True)
     return session
+
+
+@pytest.fixture(autouse=True)
+def temporary_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
 
 
 @pytest.fixture
@@ -129,7 +136,7 @@ def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, clien
     ]
     assert (rows[3][2], rows[4][2]) == ("\\x1b[2J", "(empty) -> (null)")
     assert znoded.json(*command, "-n")["value"] == [{"path": "/a/null", "from": {"value": ""}, "to": {"value": None}}]
-    assert "nothing was changed; --yes" in znoded.fails(*command, stdin=b"y\n")
+    assert znoded(*command, stdin=b"n\n").status == 1
     assert state(client) == changed
 
     done = znoded(*command, "--yes")
@@ -146,19 +153,45 @@ def test_it_asks_and_notices_a_change_before_the_answer(znoded, client):
     znoded.ok("rm", "-r", "/a")
 
     def answered(text, meanwhile=lambda: None):
-        def ask(real=revert._ask):
-            meanwhile()
-            with patch.object(sys.stdin, "isatty", lambda: True):
-                real()
-
-        with patch.object(revert, "_ask", ask):
+        with before(revert, "_ask", meanwhile):
             return znoded("revert", "/a", "--to", then, stdin=text, terminal=True)
 
+    assert "no answer; nothing was changed; --yes" in answered(b"").err
+    assert answered(b"\xff\n").err.endswith("\nnothing was changed\n")
     refused = answered(b"\n")
     assert (refused.status, len(refused.out.splitlines()), client.exists("/a")) == (1, 14, None)
     assert "/a was changed by another client meanwhile; nothing" in answered(b"y\n", lambda: client.create("/a")).err
     assert client.get_children("/a") == []
     assert (answered(b"y\n").status, len(client.get_children("/a"))) == (0, 30)
+
+
+def test_it_goes_on_without_the_admin_listener_after_the_question(znoded, client):
+    create_all(client, ["/a", "/a/kept", "/a/gone"])
+    then, was = now(client), state(client)
+    client.delete("/a/gone")
+
+    def answered(meanwhile):
+        with ExitStack() as down:
+            refused = patch.object(HTTPConnection, "connect", side_effect=ConnectionRefusedError)
+            with before(revert, "_ask", lambda: (meanwhile(), down.enter_context(refused))):
+                return znoded("revert", "/a", "--to", then, stdin=b"y\n")
+
+    assert "/a/kept was changed by another client" in answered(lambda: client.set("/a/kept", b"theirs")).err
+    assert (answered(lambda: None).status, state(client)) == (0, was)
+
+
+def test_the_loss_of_the_member_of_the_operator_token_names_the_way_out(server, znoded, client):
+    then = now(client)
+    client.create("/a")
+
+    def lose():
+        raise ConnectionLoss
+
+    for owner, name, told in (revert, "_ask", "nothing was changed"), (Writer, "_write", "may have been applied"):
+        with before(owner, name, lose):
+            done = znoded("revert", "/a", "--to", then, "--data-dir", server.data_dir, stdin=b"y\n")
+        assert f"{told}; if this member stays down, repeat the command on another" in done.err
+        assert ("may have been applied" in done.err) == (owner is Writer)
 
 
 def test_rm_prints_a_command_that_needs_no_environment(server, client):
@@ -231,6 +264,44 @@ def test_containers_and_ttl_znodes_come_back_as_such(server, znoded, client):
     assert get(server, f"/znode?path={root.decode()}/t")["ttl_ms"] == 10**7
 
 
+@pytest.mark.parametrize("sweep_before", [(Writer, "_write"), (conditional_writes, "multi")])
+def test_the_removal_of_empty_containers_does_not_stop_it(znoded, client, sweep_before):
+    for path in "/a", "/a/lock":
+        container = Op.CREATE_CONTAINER, CreateRequest(f"{client.chroot}{path}".encode(), b"", OPEN_ACL, 4)
+        multi(Connection(), client, (container,))
+        with client.transaction() as transaction:
+            for _ in range(50):
+                transaction.create(f"{path}/used")
+                transaction.delete(f"{path}/used")
+    client.create("/a/queued")
+    command = printed(znoded("rm", "-r", "/a").err)
+
+    def sweep():
+        for path in "/a/lock", "/a":
+            if (stat := client.exists(path)) and not stat.numChildren:
+                client.delete(path)
+
+    assert "/a: its sequence counter" in znoded.fails(*command, "-y", "--max-sequence-steps", 10)
+    with before(*sweep_before, sweep, call=2):
+        znoded.ok(*command, "-y")
+    assert client.get_children("/a") == ["queued"]
+    assert client.create("/a/", sequence=True) == "/a/0000000052"
+    assert znoded.json("revert", "/a/lock", *command[2:], "-n", "--max-sequence-steps", 10)["counter"] == []
+
+
+def test_a_login_restores_its_own_acl_without_the_admin_permission(server, znoded, client):
+    own = [make_digest_acl("ann", "pw", read=True, create=True, delete=True)]
+    client.create("/a", acl=own)
+    client.create("/a/key", b"secret", acl=[make_digest_acl("ann", "pw", read=True)])
+    was = state(client)
+    client.create("/namesake", acl=[*own, make_digest_acl("ann", "other", write=True)])
+    assert "ann:x:" in znoded.ok("acl", "/a", "--at", now(client), *ANN)
+    znoded.ok(*printed(znoded("rm", "-r", "/a", *ANN).err), "-y", *ANN)
+    assert "only the admin permission" in znoded.fails(*printed(znoded("rm", "-r", "/namesake", *ANN).err), "-y", *ANN)
+    stored = znoded.json("dump", "/a/key", "--data-dir", server.data_dir)["znodes"][0]["acl"]
+    assert (state(client), stored) == (was, [f"digest:{own[0].id.id}:r"])
+
+
 def test_a_sequence_counter_is_above_that_of_every_incarnation(znoded, client):
     def use(count):
         return [client.create("/q/item-", sequence=True, makepath=True) for _ in range(count)]
@@ -247,6 +318,13 @@ def test_a_sequence_counter_is_above_that_of_every_incarnation(znoded, client):
     znoded.ok(*command)
     assert sorted(client.get_children("/q")) == ["at-1700000000", "item-0000000000", "item-0000000001"]
     assert use(1) == ["/q/item-0000000020"]
+
+    for name, count in ("a", 7), ("b", 9):
+        for _ in range(count):
+            client.delete(client.create(f"/two/{name}/used", makepath=True))
+    command = *printed(znoded("rm", "-r", "/two").err), "-y", "--max-sequence-steps"
+    assert "--max-sequence-steps 9 " in znoded.fails(*command, 5)
+    znoded.ok(*command, 9)
 
     client.create("/copied/item-0000000040", makepath=True)
     znoded.ok(*printed(znoded("rm", "-r", "/copied").err), "-y")
@@ -415,6 +493,24 @@ def test_a_short_history_or_another_cluster_changes_nothing(server, forgetful):
             told = znoded.fails("revert", "/a", "--to", moment, "-y")
             assert all(part in told for part in ("reaches back to 20", "revision", "nothing was changed", "-backup"))
         assert client.exists("/a") is None
+
+
+def test_an_interrupted_run_saves_what_the_history_may_lose(znoded, client):
+    create_all(client, ["/a", "/a/value", *(f"/a/{number}" for number in range(50))])
+    client.set_acls("/a/9", ONLY_ANN)
+    then, was = now(client), state(client)
+    for number in range(50):
+        client.delete(f"/a/{number}")
+    client.set("/a/value", b"new")
+
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with before(Writer, "_write", interrupt, call=2):
+        saved = re.search(r"for /a from (.*)", znoded("revert", "/a", "--to", then, "-y", *ANN).err)[1]
+    assert (os.stat(saved).st_mode & 0o777, client.exists("/a/9")) == (0o600, None)
+    znoded.ok("load", "--overwrite", "/a", saved, *ANN)
+    assert state(client) == was
 
 
 def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, client):

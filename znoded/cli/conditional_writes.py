@@ -61,6 +61,11 @@ class Write(NamedTuple):
     znode: Znode
     counter: int = 0
 
+    @property
+    def may_be_swept(self) -> bool:
+        """Whether it is done if the server has removed its znode, as it does with an empty container or TTL znode."""
+        return self.znode.kind is not None and self.action in (Action.DELETE, Action.STEP, Action.SET_ACL)
+
 
 class ConcurrentChange(click.ClickException):
     """Another client has changed a znode."""
@@ -69,9 +74,13 @@ class ConcurrentChange(click.ClickException):
         super().__init__(printable(f"{path} was {how} by another client meanwhile"))
 
 
-def steps(path: str, counter: int, wanted: int) -> Iterator[Write]:
+class _Swept(Exception):
+    """A transaction has failed for a znode that the server has just removed by itself."""
+
+
+def steps(path: str, counter: int, wanted: int, kind: int | None = None) -> Iterator[Write]:
     """The writes that bring a znode's sequence counter from `counter` to `wanted`."""
-    znode = Znode(path, None)
+    znode = Znode(path, None, kind=kind)
     return (Write(Action.STEP, znode, each + 1) for each in range(counter, wanted))
 
 
@@ -83,6 +92,7 @@ class Writer:
         self._stats = stats
         #: These may no longer be readable, by an ACL that was written here.
         self._own_acls: set[str] = set()
+        self._swept: set[str] = set()
         self._step_name = f"znoded-step-{secrets.token_hex(4)}"
         self.done: Counter[Action] = Counter()
 
@@ -130,36 +140,40 @@ class Writer:
                 if batch:
                     (self._set_acls if batch[0].action is Action.SET_ACL else self._commit)(batch)
                 return
+            except _Swept:
+                is_in_doubt = False
             except CONNECTION_LOST:
                 if (losses := losses + 1) > MAX_REPEATS:
                     raise
                 wait_for_reconnect(connection, client)
 
     def _checked(self, batch: list[Write]) -> list[Write]:
-        """The batch without the deletions of containers and TTL znodes that the server has removed by itself."""
+        """The batch without the writes to containers and TTL znodes that the server has removed by itself."""
         subjects = {
             parent_path(each.znode.path) if each.action is Action.CREATE else each.znode.path: each for each in batch
         }
         paths = [path for path in subjects if path in self._stats]
         found = {znode.path: znode.stat for znode in self._tree.read(paths)}
         for path in paths:
-            write = subjects[path]
-            if path not in found and write.action is Action.DELETE and write.znode.kind is not None:
-                batch = [each for each in batch if each is not write]
-                self._confirm(write, None)
+            if path not in found and subjects[path].may_be_swept:
+                self._swept.add(path)
             elif path not in found:
                 raise ConcurrentChange(path, "deleted")
             elif (stat := found[path]) is not None:
                 _require_same(path, self._stats[path], stat)
             elif path not in self._own_acls:
                 raise ConcurrentChange(path, "given another ACL")
-        return batch
+        return [each for each in batch if not (each.may_be_swept and each.znode.path in self._swept)]
 
     def _commit(self, batch: list[Write]) -> None:
         operations = [(write, operation) for write in batch for operation in self._operations(write)]
         results = multi(self._tree.connection, self._tree.client, tuple(operation for _, operation in operations))
         if isinstance(error := results[-1], Exception):
-            raise _refusal(operations[len(results) - 1][0].znode.path, error)
+            failed, _ = operations[len(results) - 1]
+            if failed.may_be_swept and isinstance(error, exceptions.NoNodeError):
+                self._swept.add(failed.znode.path)
+                raise _Swept
+            raise _refusal(failed.znode.path, error)
         stats = {
             write.znode.path: result.stat
             for (write, _), result in zip(operations, results, strict=True)

@@ -6,7 +6,7 @@ import json
 import os
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
@@ -34,26 +34,39 @@ from znoded.tree.znode import created_count
 def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, as_json: bool) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
     with _opened(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
-        start = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(path)}, "znodes": [\n'
-        for znode, _ in Walk(tree, path, full=True, system=False):
-            if znode.stat is not None:
-                file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, not no_acl))}")
-                start = ",\n"
-                advance(1)
-            elif skip_denied and znode.path != path:
-                warn(f"{znode.path}: permission denied; left out with its children")
-            else:
-                advice = "--auth gives an identity, --skip-denied leaves it out"
-                raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
-        file.write("\n]}\n")
+        write_dump(file, path, _dumped(tree, path, no_acl, skip_denied, advance))
+
+
+def _dumped(
+    tree: TreeReader, root: str, no_acl: bool, skip_denied: bool, advance: Callable[[int], None]
+) -> Iterator[tuple[Znode, bool]]:
+    for znode, _ in Walk(tree, root, full=True, system=False):
+        if znode.stat is not None:
+            if not no_acl and any(map(lacks_hash, znode.acl)):
+                advice = "dump as an identity with the admin permission, or use --no-acl"
+                raise click.ClickException(f"{printable(znode.path)}: the ACL's password hashes are hidden; {advice}")
+            yield znode, not no_acl
+            advance(1)
+        elif skip_denied and znode.path != root:
+            warn(f"{znode.path}: permission denied; left out with its children")
+        else:
+            advice = "--auth gives an identity, --skip-denied leaves it out"
+            raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
+
+
+def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) -> None:
+    """Of at least one znode, all readable. Each comes with whether to write its ACL."""
+    start = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": [\n'
+    for znode, with_acl in znodes:
+        assert znode.stat is not None
+        file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, with_acl))}")
+        start = ",\n"
+    file.write("\n]}\n")
 
 
 def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:
     fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
     if with_acl:
-        if any(map(lacks_hash, znode.acl)):
-            advice = "dump as an identity with the admin permission, or use --no-acl"
-            raise click.ClickException(f"{printable(znode.path)}: the ACL's password hashes are hidden; {advice}")
         fields["acl"] = [entry_text(entry) for entry in znode.acl]
     if stat.ephemeral_owner:
         fields["ephemeral"] = True

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator, Sequence
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -16,6 +18,7 @@ from znoded.cli.access_rights import Rights
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags
 from znoded.cli.admin_discovery import has_session
 from znoded.cli.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
+from znoded.cli.dump import write_dump
 from znoded.cli.moment import FORMS, Moment, MomentType, history_reach, revision_of
 from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
@@ -34,7 +37,7 @@ from znoded.cli.tree_reader import (
     server_path,
 )
 from znoded.cli.undo_command import present_revision, print_command, revert_command
-from znoded.cli.zk_client import Connection, about, connection_options, path_argument
+from znoded.cli.zk_client import CONNECTION_LOST, Connection, RequestFailed, about, connection_options, path_argument
 from znoded.platforms import require_posix
 
 #: Of the paths in one request for counters. The admin listener takes a body of 64 KiB.
@@ -92,6 +95,7 @@ def revert(
     history = history_client(connection, admin, data_dir)
     connection = replace(connection, token_dir=data_dir)
     connection.check()
+    past = partial(PastTree, connection, history, own_hash=True)
     target: TreeReader | None = None
     if backup is not None:
         require_posix("znoded revert --from-backup")
@@ -105,7 +109,8 @@ def revert(
             *(["--identity", identity] if identity else []),
             *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
         ]
-    with connection.open() as client, about(path):
+    undo = None
+    with _lost_member(connection, has_begun=lambda: undo is not None), connection.open() as client, about(path):
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
             if not when_available(connection, lambda: has_session(history, client, connection.timeout_s)):
@@ -113,13 +118,9 @@ def revert(
             if target is None:
                 assert to is not None
                 revision = when_available(connection, lambda: revision_of(history, to))
-                target, name, source = (
-                    PastTree(connection, history, revision),
-                    f"revision {revision}",
-                    ["--to", str(revision)],
-                )
+                target, name, source = past(revision), f"revision {revision}", ["--to", str(revision)]
             then = _read(target, path)
-            present = PastTree(connection, history, present_revision(connection, client))
+            present = past(present_revision(connection, client))
             now = _read(present, path)
             then = {**_missing_parents(target, present, path), **then} if then and not now else then
             difference = Difference(then, now, skip_denied=skip_denied)
@@ -130,27 +131,37 @@ def revert(
         if not as_json:
             print_difference(difference)
             print_line(_headline(difference, plan, path, name, dry_run))
-        undo, skipping = None, ["--skip-denied"] * skip_denied
+        skipping = ["--skip-denied"] * skip_denied
         if plan and not dry_run:
             if not yes:
                 _ask()
                 with _before_the_first_write(history):
-                    present = PastTree(connection, history, present_revision(connection, client))
-                    _require_unchanged(now, _read(present, path))
+                    present = past(present_revision(connection, client))
+                    _require_unchanged(now, _read_again(present, live, path))
             undo = revert_command(connection, history.url, top, ["--to", str(present.revision), *skipping])
             print_command(connection, "to undo this", undo)
-            _write(
-                live,
-                plan,
-                difference.now,
-                revert_command(connection, history.url, path, [*source, *skipping, *counters.options]),
-            )
+            again = revert_command(connection, history.url, path, [*source, *skipping, *counters.options])
+            _write(live, plan, difference, again, can_read_again=backup not in (None, "-"))
     if as_json:
         print_json(
             {"path": path, "revision": revision, "dry_run": dry_run, "undo": undo, **difference_fields(difference)}
         )
     elif undo:
-        print_line(f"{path} is back at {name}" + ("" if is_terminal() else f"; to undo this: {undo}"))
+        left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
+        print_line(f"{path} is back at {name}{left}" + ("" if is_terminal() else f"; to undo this: {undo}"))
+
+
+@contextmanager
+def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
+    try:
+        yield
+    except RequestFailed as failed:
+        message = failed.message
+        if not has_begun():
+            message = f"{message.removesuffix('; a write may have been applied')}; nothing was changed"
+        if connection.token_dir and isinstance(failed.error, CONNECTION_LOST):
+            message += "; if this member stays down, repeat the command on another, with its --data-dir and --admin"
+        raise click.ClickException(message) from failed
 
 
 @contextmanager
@@ -179,6 +190,16 @@ def _read(tree: TreeReader, root: str) -> dict[str, Znode]:
                 found[znode.path] = znode
                 advance(1)
     return found
+
+
+def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
+    """The member at `--admin` may have gone down during the question. The others can finish the job."""
+    try:
+        return _read(present, root)
+    except AdminError as error:
+        if error.status:
+            raise
+        return _read(live, root)
 
 
 def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
@@ -211,8 +232,9 @@ class _Counters:
         replaced = difference.replaced
         highest, oldest = self._highest(replaced, 0 if is_backup else revision)
         difference.keep_counters(highest, self._steps_most)
-        for path, (reached, wanted) in list(difference.counters.items()):
-            if (count := wanted - reached) > self._steps_most:
+        behind = Counter({path: wanted - reached for path, (reached, wanted) in difference.counters.items()})
+        for path, count in behind.most_common():  # the advice for the farthest is enough for all
+            if count > self._steps_most:
                 advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
                 self._give_up(f"{path}: its sequence counter would be {count} behind", advice)
                 del difference.counters[path]
@@ -275,10 +297,13 @@ def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_r
 
 def _ask() -> None:
     sys.stdout.flush()
-    if not (sys.stdin and sys.stdin.isatty()):
-        raise Refusal("there is no terminal to ask at", "--yes makes these changes")
     print("Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    answer = sys.stdin.buffer.readline(100) if sys.stdin else b""
+    if not (answer and sys.stdin.isatty()):  # no newline was echoed
+        print(file=sys.stderr)
+    if not answer:
+        raise Refusal("there was no answer", "--yes makes these changes without asking")
+    if answer.strip().lower() not in (b"y", b"yes"):
         raise click.ClickException("nothing was changed")
 
 
@@ -297,9 +322,9 @@ def _require_unchanged(shown: State, now: State) -> None:
         raise Refusal(f"{path} was changed by another client meanwhile", "repeat the command to see the new difference")
 
 
-def _write(live: LiveTree, plan: Plan, now: State, again: str) -> None:
+def _write(live: LiveTree, plan: Plan, difference: Difference, again: str, *, can_read_again: bool) -> None:
     sys.stdout.flush()
-    writer = Writer(live, {path: stat_of(znode) for path, znode in now.items()})
+    writer = Writer(live, {path: stat_of(znode) for path, znode in difference.now.items()})
     try:
         with count_progress("reverting", len(plan)) as advance:
             writer.run(plan, advance)
@@ -312,4 +337,25 @@ def _write(live: LiveTree, plan: Plan, now: State, again: str) -> None:
             count = counted(len(plan.temporary), "znode")
             warn(f"until the rest is done, {count} may have a temporary ACL, such as {plan.temporary[0]}")
         print_command(live.connection, "to do the rest", again)
+        if done and not can_read_again:
+            _save(difference)
         raise
+
+
+def _save(difference: Difference) -> None:
+    """The writes so far may have pushed the old state out of the history, so that this process has the only copy."""
+    with_acl = {*difference.created, *difference.acls}
+    paths = with_acl.union(difference.values)
+    if not paths:
+        return
+    root = next(iter(difference.then))
+    try:
+        descriptor, name = tempfile.mkstemp(prefix="znoded-revert-", suffix=".json")
+        with open(descriptor, "w") as file:
+            write_dump(
+                file, root, ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
+            )
+    except OSError as error:
+        warn(f"cannot save the old values and ACLs in a temporary file: {error.strerror}")
+    else:
+        warn(f"if that is no longer possible, `znoded load --overwrite` takes the old state for {root} from {name}")

@@ -15,6 +15,7 @@ from znoded.cli.output import printable
 from znoded.cli.tree_reader import Znode, parent_path
 from znoded.jute.stat import Stat
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
+from znoded.tree.create import CONTAINER
 from znoded.tree.sequence import sequence_of
 from znoded.tree.znode import created_count
 
@@ -76,6 +77,10 @@ class Difference:
             path for path, znode in self.then.items() if path not in self.now or not _is_same(self.now[path], znode)
         ]
 
+    def kind(self, path: str) -> int | None:
+        """That of a znode of `then` after the revert. One that exists keeps its own."""
+        return self.now.get(path, self.then[path]).kind
+
     def keep_counters(self, highest: Mapping[str, int], steps_most: int) -> None:
         """Fill `counters`. `highest` has the counters of deleted incarnations."""
         wanted = {path: max(created_count(stat_of(znode)), highest.get(path, 0)) for path, znode in self.then.items()}
@@ -87,6 +92,11 @@ class Difference:
             if parent in wanted and number is not None and wanted[parent] <= number < reached[parent] + steps_most:
                 wanted[parent] = number + 1
         self.counters = {path: (reached[path], number) for path, number in wanted.items() if number > reached[path]}
+        # An empty container, as of a busy lock, is about to be removed with its counter.
+        parents = set(map(parent_path, self.then))
+        for path, number in wanted.items():
+            if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > steps_most:
+                del self.counters[path]
 
 
 def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
@@ -178,7 +188,10 @@ class Plan:
         return len(difference.created) + len(difference.deleted) + len(difference.values) + acl_count + step_count
 
     def __iter__(self) -> Iterator[Write]:
-        """What frees quota comes first. A counter is advanced before the children are there."""
+        """What frees quota comes first. A counter is advanced before the children are there, since a step needs quota.
+
+        That of a container or a TTL znode is advanced after them, or the server would remove it meanwhile.
+        """
         difference = self._difference
         then, now = difference.then, difference.now
         yield from (
@@ -194,11 +207,15 @@ class Plan:
         for path, znode in then.items():
             if path not in now:
                 yield Write(Action.CREATE, znode._replace(acl=self._first.get(path, znode.acl)))
-            if path in difference.counters:
+            if path in difference.counters and difference.kind(path) is None:
                 reached, wanted = difference.counters[path]
                 counter = created_count(stat_of(now[path])) if path in now else 0
                 yield from steps(path, counter, counter + wanted - reached)
-        yield from (Write(Action.SET_ACL, Znode(path, None, acl=then[path].acl)) for path in self._last)
+        for path, (reached, wanted) in difference.counters.items():
+            if (kind := difference.kind(path)) is not None:
+                yield from steps(path, reached, wanted, kind)
+        for path in self._last:
+            yield Write(Action.SET_ACL, Znode(path, None, acl=then[path].acl, kind=difference.kind(path)))
 
 
 def _require(rights: Rights, znode: Znode, needed: int) -> None:
