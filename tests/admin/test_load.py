@@ -9,7 +9,9 @@ from tests.admin.harness import Admin, response
 from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import OPEN_ACL, create, get_data, ping, set_data
 from tests.server.tenants import TenantHouse, identity
+from znoded.admin import load
 from znoded.jute.ops import Op
+from znoded.net.scheduler import scheduler_of
 from znoded.status.cluster_survey import Reply
 
 SUPER = "super:pw"
@@ -132,6 +134,21 @@ def test_many_viewers_share_one_measurement_also_if_the_first_leaves(house, monk
     house.write(set_data(1, b"/a"))
     assert [by_path(end()) for end in ends] == [{"/a": (0, 1)}] * 20
     assert ask.call_count == 2
+
+
+def test_the_reactor_has_a_turn_between_reports_that_take_long(house, monkeypatch):
+    steps = []
+
+    def slow(*_arguments):
+        steps.append("report")
+        house.clock.callLater(0, steps.append, "turn")
+        return {}
+
+    monkeypatch.setattr(load, "folded", slow)
+    monkeypatch.setattr(scheduler_of(house.clock), "clock", lambda: steps.count("report"))  # each takes a second
+    for end in [begin(house) for _ in range(3)]:
+        end()
+    assert steps == ["report", "turn"] * 3
 
 
 def test_others_see_only_what_they_could_find_and_read(house):

@@ -52,6 +52,7 @@ class LoadReports:
         sees_all = SUPER in viewer.identities
         if not sees_all:
             await self._reads.barrier(is_serializable=call.is_serializable)  # the ACLs must be the present ones
+        await self._reads.pause()  # all viewers get here together, and clients must be served between their reports
         shown = (lambda path: path) if sees_all else _Sight(self._reads.tree, viewer).shown
         is_top_hidden = top != b"/" and shown(top) != top
         if is_top_hidden:
