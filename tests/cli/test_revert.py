@@ -13,6 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 from kazoo.exceptions import ConnectionLoss
+from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
@@ -184,11 +185,11 @@ def test_the_loss_of_the_member_of_the_operator_token_names_the_way_out(server, 
     then = now(client)
     client.create("/a")
 
-    def lose():
-        raise ConnectionLoss
-
-    for owner, name, told in (revert, "_ask", "nothing was changed"), (Writer, "_write", "may have been applied"):
-        with before(owner, name, lose):
+    for owner, name, error, told in (
+        (revert, "_ask", KazooTimeoutError, "nothing was changed"),
+        (Writer, "_write", ConnectionLoss, "may have been applied"),
+    ):
+        with patch.object(owner, name, side_effect=error):
             done = znoded("revert", "/a", "--to", then, "--data-dir", server.data_dir, stdin=b"y\n")
         assert f"{told}; if this member stays down, repeat the command on another" in done.err
         assert ("may have been applied" in done.err) == (owner is Writer)

@@ -13,6 +13,7 @@ from functools import partial
 from http import HTTPStatus
 
 import click
+from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.access_rights import Rights
 from znoded.cli.admin_client import AdminClient, AdminError, admin_address_flags
@@ -159,7 +160,7 @@ def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Itera
         message = failed.message
         if not has_begun():
             message = f"{message.removesuffix('; a write may have been applied')}; nothing was changed"
-        if connection.token_dir and isinstance(failed.error, CONNECTION_LOST):
+        if connection.token_dir and isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
             message += "; if this member stays down, repeat the command on another, with its --data-dir and --admin"
         raise click.ClickException(message) from failed
 
