@@ -119,7 +119,7 @@ def test_the_list_is_complete_and_each_library_is_known_to_one_package():
         )
         for module, names in PRIVATE_NAMES.items()
         for name in names
-    } | {("_CONNECTION_DROP", "recipes")}
+    } | {("_CONNECTION_DROP", "recipes"), ("_call", "recipes")}
     packages = [path for path in PACKAGE.iterdir() if path.is_dir() or path.suffix == ".py"]
     assert {(name, package.name) for package in packages for name in uses(package)} == listed
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 
 from kazoo.exceptions import EXCEPTIONS
 
@@ -13,20 +13,11 @@ from znoded.jute.multi import MultiItems, MultiReply, MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ErrorReply, WhoAmIReply
-
-
-class _Request(NamedTuple):
-    """What Kazoo's connection needs of a request."""
-
-    type: int
-    serialize: Callable[[], bytes]
-    deserialize: Callable[[bytes, int], object]
+from znoded.recipes.connection import send_request
 
 
 def _ask(connection: Connection, client: Any, op: Op, body: bytes, decode: Callable[[Reader], object]) -> Any:
-    result = client.handler.async_result()
-    client._call(_Request(op, lambda: body, lambda reply, at: decode(Reader(reply, at))), result)
-    return connection.result(result)
+    return connection.result(send_request(client, op, body, lambda reply, at: decode(Reader(reply, at))))
 
 
 def who_am_i(connection: Connection, client: Any) -> list[tuple[bytes, bytes]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from types import SimpleNamespace
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -44,6 +45,13 @@ def hosts_of(client: Any) -> str:
     """The string from which such a KazooClient is made."""
     hosts = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in client.hosts)
     return f"{hosts}{client.chroot}"
+
+
+def send_request(client: Any, op: int, body: bytes, decode: Callable[[bytes, int], object]) -> Any:
+    """Send a request that Kazoo has no method for. `decode` gets the reply and its offset, for the async result."""
+    result = client.handler.async_result()
+    client._call(SimpleNamespace(type=op, serialize=lambda: body, deserialize=decode), result)
+    return result
 
 
 def _like(client: Any) -> Any:
