@@ -17,6 +17,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogEvent, globalLogPublisher
 
 from tests.cell_processes import CellProcesses
+from tests.cli.running import connected
 from tests.server.test_cell_member import COUNTERS
 from tests.server_process import ROOT, TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_for_text
@@ -258,6 +259,8 @@ def test_every_metric_of_a_member_is_documented(start_server: Callable[..., Serv
     api_port = free_port()
     server = start_server(f'[api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n')
     urlopen(f"http://127.0.0.1:{api_port}/v1/openapi.json").close()
+    with connected(server.address) as client:  # a namespace has series once it is used
+        client.get(client.create("/app"))
     with urlopen(f"http://127.0.0.1:{server.admin_port}/metrics") as answer:
         families = re.findall(r"^# TYPE (znoded_\w+)", answer.read().decode(), re.MULTILINE)
     parts = re.split(r"^## (.*)$", (ROOT / "docs/metrics.md").read_text(), flags=re.MULTILINE)
