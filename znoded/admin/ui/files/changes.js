@@ -23,7 +23,7 @@ function row(change, index, all) {
   const link = h("a.mono", { href: `${href("tree", change.path)}?view=${isFolded ? "changes" : "history"}` }, change.path);
   return [
     [h("div.nowrap", time(change.time_ms)), h("div.muted", isFolded ? `${change.revision} to ${change.last_revision}` : `${change.revision}`)],
-    [kindBadge(change), isFolded && h("div.nowrap", plural(change.count, "znode"))],
+    [kindBadge(change), isFolded && h("div.nowrap", plural(change.count, "znode"), change.includes_path ? "" : " below it")],
     author(change), [h("div", link), revertCommand(change, change.path, firstRevision(all, index))],
   ];
 }

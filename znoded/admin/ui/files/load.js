@@ -28,6 +28,7 @@ function client({ session, login, address, process }) {
 }
 
 function overview(answer) {
+  if (answer.path_hidden) return h("section.card", empty("Hidden", "This path does not exist, or you may not read it. An operator can see its load."));
   const of = (row) => rates(row, answer.interval_ms / 1000);
   const silent = answer.processes.filter((each) => each.error);
   const paths = answer.paths.map((row) => [foldedLink(row.path), ...of(row)]);
