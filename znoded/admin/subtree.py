@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import posixpath
-import sys
 from collections.abc import Sequence
 
 from znoded.admin.znodes import known_identities, znode_fields
@@ -76,9 +75,12 @@ class Subtree:
         top = posixpath.commonpath(list(paths) or [b"/"])
         highest: dict[str, int | None] = {}
         with history_errors():
-            # Newest first: only the newest block changes meanwhile.
-            for key in reversed(tree.history.blocks_about([top], after, sys.maxsize) or []):
-                block = tree.history.block(key)
+            for block in tree.history.newest_first(top, tree.zxid + 1):
+                await self._reads.pause()
+                if block is None:
+                    continue
+                if block.revisions[-1] <= after:
+                    break
                 for place in () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds)):
                     if block.kinds[place] != DELETED or (path := block.paths[place]) not in paths:
                         continue
@@ -87,7 +89,6 @@ class Subtree:
                     if (counter := created_count(parsed_stat(deleted.node))) and known is not None:
                         is_shown = may_read_version(tree, deleted, identities)
                         highest[path.decode()] = max(known, counter) if is_shown else None
-                await self._reads.pause()
         return {"counters": highest, "oldest_revision": tree.history.oldest}
 
 
