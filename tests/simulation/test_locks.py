@@ -20,6 +20,9 @@ SEEDS = int(os.environ.get("ZNODED_LOCK_SEEDS", "12"))
 
 def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -> None:
     reached = locks.run_seeds(0, SEEDS)
+    for seed in range(SEEDS, SEEDS + 100):  # plain locks lose in about one run of twelve
+        if not reached["lost by plain locks"]:
+            reached += locks.run_seeds(seed, 1)
     assert reached["lost by plain locks"] > 0, "the test would not see what fencing prevents"
     assert reached["rejected"] > 0
     assert reached["accepted"] > reached["rejected"]
