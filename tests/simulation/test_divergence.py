@@ -272,6 +272,7 @@ def test_a_leader_stands_by_its_verdict_since_a_member_may_have_acted_on_it(cell
     cell.until(lambda: not first.runs and cell.leader() is None)
     first.start()
     cell.until(lambda: first.serves and not first.replica.stall and cell.leader() is not None)
+    cell.until(lambda: bool(cell.served()))  # a new leader lets clients in at its next tick
     assert (leader.number in cell.exits, cell.served()) == (False, {b"dada"})
 
 
