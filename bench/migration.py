@@ -22,8 +22,8 @@ from bench.cell import MEMBERS, Cell, ZnodedMember, ZooKeeperMember
 from bench.driver import CACHE, BackgroundLoad, DriverError, Result, load
 from bench.fetch_zookeeper import find_jars
 from bench.server import LOOPBACK, ServerError, four_letter_word
-from znoded.cli.admin_client import admin_client
-from znoded.cli.migrate import ask
+from znoded.cli.connection.admin_client import admin_client
+from znoded.cli.migrate.live import ask
 
 WRITES_PER_S_GOAL, PAUSE_MS_GOAL = 5_000, 500
 CONNECTIONS, DEPTH = 30, 16

@@ -8,7 +8,7 @@ import pytest
 
 from znoded.backup.extras import open_store
 from znoded.backup.store import BackupError
-from znoded.cli.zk_client import Connection
+from znoded.cli.connection.zk_client import Connection
 
 #: The extra, the library that is missing, our modules that have imported it already, and a use.
 USES = [

@@ -10,7 +10,7 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.cell_processes import CellProcesses
 from tests.server_process import ServerProcess
-from znoded.cli.admin_client import AdminError, admin_client
+from znoded.cli.connection.admin_client import AdminError, admin_client
 
 
 @contextmanager

@@ -6,7 +6,8 @@ from kazoo.security import make_acl
 from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN
 from tests.server_process import ServerProcess, free_port
-from znoded.cli import admin_discovery, du
+from znoded.cli.connection import admin_discovery
+from znoded.cli.znodes import du
 
 
 @pytest.fixture(scope="module")

@@ -11,8 +11,8 @@ from click import ClickException
 
 from tests.cli.running import Znoded
 from tests.server_process import ServerProcess, free_port
-from znoded.cli.acl_text import entry_text, parse_arguments
-from znoded.cli.dump_format import BadDump, read_dump
+from znoded.cli.znodes.acl_text import entry_text, parse_arguments
+from znoded.cli.znodes.dump_format import BadDump, read_dump
 from znoded.migrate.errors import Corrupt
 from znoded.migrate.snapshot import read_snapshot
 

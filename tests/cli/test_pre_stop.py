@@ -3,9 +3,9 @@
 import click
 import pytest
 
-from znoded.cli import pre_stop
-from znoded.cli.kubernetes_api import replicas_of
-from znoded.cli.pre_stop import next_step, wait_until_spare
+from znoded.cli.cluster import pre_stop
+from znoded.cli.cluster.kubernetes_api import replicas_of
+from znoded.cli.cluster.pre_stop import next_step, wait_until_spare
 from znoded.net.remote_readiness import State
 
 

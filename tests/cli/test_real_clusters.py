@@ -14,8 +14,8 @@ from tests.cli.running import Znoded, connected
 from tests.pki import PASSWORD, Pki
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.cli.status import _latency
-from znoded.cli.zk_client import Connection
+from znoded.cli.cluster.status import _latency
+from znoded.cli.connection.zk_client import Connection
 from znoded.status.stats import RequestStats
 
 

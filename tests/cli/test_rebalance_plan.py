@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from znoded.cli.rebalance_plan import SCORE_MOST, Load, Plan, excess
+from znoded.cli.cluster.rebalance_plan import SCORE_MOST, Load, Plan, excess
 
 
 class Client:

@@ -20,10 +20,11 @@ from tests.cli.running import Znoded, connected
 from tests.cli.tree_commands import ANN, ONLY_ANN
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.cli import conditional_writes, revert, tree_reader
-from znoded.cli.conditional_writes import Writer
-from znoded.cli.kazoo_requests import multi
-from znoded.cli.zk_client import Connection
+from znoded.cli.connection.kazoo_requests import multi
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history import conditional_writes, revert
+from znoded.cli.history.conditional_writes import Writer
+from znoded.cli.znodes import tree_reader
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.testing.certificates import make_certificates

@@ -14,7 +14,7 @@ import pytest
 from tests.cli.running import Znoded
 from tests.server_process import ROOT, free_port
 from znoded import proxy_service, service
-from znoded.cli import serve
+from znoded.cli.server import serve
 from znoded.daemon import foreground
 
 

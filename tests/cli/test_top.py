@@ -21,7 +21,7 @@ from tests.proxy_process import ProxyProcess
 from tests.server_process import ROOT
 from tests.support.waiting import wait_for_value, wait_until
 from tests.test_proxy_status import word
-from znoded.cli.top import NO_OPERATOR, PATH_HIDDEN
+from znoded.cli.cluster.top import NO_OPERATOR, PATH_HIDDEN
 
 pytestmark = pytest.mark.slow
 

@@ -12,9 +12,9 @@ from tests.cli.tree_commands import ANN, ONLY_ANN, TreeCommands
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded import __version__
-from znoded.cli import cluster_view
-from znoded.cli.dump_format import BadDump, parse_dump
-from znoded.cli.zk_client import Connection
+from znoded.cli.cluster import cluster_view
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes.dump_format import BadDump, parse_dump
 from znoded.testing.certificates import make_certificates
 
 

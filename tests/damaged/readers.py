@@ -26,9 +26,9 @@ from tests.migrate.test_properties import ACLS, PATHS, dump, snappy, valid_histo
 from tests.pki import PASSWORD, Pki
 from tests.replay.generator import Generator
 from znoded.backup.store import BackupError
-from znoded.cli.backup_source import BackupSource
-from znoded.cli.backup_verify import read_backup
-from znoded.cli.dump_format import BadDump, read_dump
+from znoded.cli.backup.source import BackupSource
+from znoded.cli.backup.verify import read_backup
+from znoded.cli.znodes.dump_format import BadDump, read_dump
 from znoded.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer

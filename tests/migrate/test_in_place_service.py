@@ -19,8 +19,8 @@ import pytest
 from tests.server_process import ROOT
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
-from znoded.cli.admin_client import admin_client
-from znoded.cli.migrate_peers import Peers
+from znoded.cli.connection.admin_client import admin_client
+from znoded.cli.migrate.peers import Peers
 from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.plan import make_plan

@@ -11,7 +11,7 @@ from twisted.internet.defer import ensureDeferred
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse, b64
 from znoded.api.site import ApiSite
-from znoded.cli.mover import Aborter, Mover, StepRefused
+from znoded.cli.tenants.mover import Aborter, Mover, StepRefused
 from znoded.daemon.native_api import api_backend
 from znoded.http.reads import Reads
 from znoded.tenants.routes import Moves

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from tests.moves.cells import MemoryCell, abort, move
-from znoded.cli import mover
-from znoded.cli.mover import MoveFailed
+from znoded.cli.tenants import mover
+from znoded.cli.tenants.mover import MoveFailed
 from znoded.feature_level import Level
 from znoded.migrate.exporter import requirements, why_not_exportable
 from znoded.tenants.metrics import tenant_metrics

@@ -18,9 +18,9 @@ from tests.server.tenants import identity
 from tests.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.upgrade.test_from_previous_release import dump
-from znoded.cli.admin_client import admin_client
-from znoded.cli.mover import Mover
-from znoded.cli.tenant_move import AdminCell
+from znoded.cli.connection.admin_client import admin_client
+from znoded.cli.tenants.move import AdminCell
+from znoded.cli.tenants.mover import Mover
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from tests.server.harness import Client, create
-from znoded.cli.cluster_view import ProxyView
-from znoded.cli.status import _print_proxies
+from znoded.cli.cluster.cluster_view import ProxyView
+from znoded.cli.cluster.status import _print_proxies
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed import wire
 from znoded.tree.proposals import new_roster

@@ -20,7 +20,7 @@ from twisted.internet.defer import Deferred
 from tests.simulation.clusters import Cluster, ObservedOfflineTree, Source
 from tests.simulation.machine import Machine, Rehearsal
 from tests.simulation.world import EPOCH_S, Process
-from znoded.cli import recover, restore
+from znoded.cli.backup import recover, restore
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import StorageError
 

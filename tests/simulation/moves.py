@@ -28,7 +28,7 @@ from tests.simulation.rules import NAME, POLICY, TOP, Access, Nodes, Rules, is_w
 from tests.simulation.tenants import has_tenant
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
-from znoded.cli.mover import Aborter, MoveFailed, Mover, StepRefused
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads

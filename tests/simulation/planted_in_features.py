@@ -10,7 +10,7 @@ from tests.simulation.moves import has_moves
 from tests.simulation.planted_in_proxies import Plant
 from tests.simulation.settings import has_own_settings
 from tests.simulation.tenants import has_rates, has_tenant
-from znoded.cli.mover import Mover
+from znoded.cli.tenants.mover import Mover
 from znoded.server.leases import Leases
 from znoded.server.silence import SilenceTimer
 from znoded.tenants.throttle import GRANTED_ONCE, Throttle

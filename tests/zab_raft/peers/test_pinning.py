@@ -9,7 +9,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.pki import Pki
 from tests.zab_raft.peers.loop import CELL, connect, introduce
-from znoded.cli.certs import _issue
+from znoded.cli.server.certs import _issue
 from znoded.command import main
 from znoded.config import parse
 from znoded.member.replication import peer_port_is_open

@@ -1,0 +1,1 @@
+"""The subcommands that back up, restore and recover a cluster's data."""

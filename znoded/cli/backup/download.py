@@ -1,0 +1,113 @@
+"""`znoded backup`: downloads an archive from a running member, and checks it on the way."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import BinaryIO
+
+import click
+
+from znoded.backup.extras import S3
+from znoded.cli.backup.source import BackupSource, source_options
+from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.progress import byte_progress
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.platforms import IS_POSIX, fsync, require_posix
+from znoded.zab_raft.replica.archive import ArchiveDamaged, ArchiveReader, Header
+from znoded.zab_raft.storage.files import Files
+
+#: The member stores and verifies its whole checkpoint before the first byte.
+SILENCE_S = 600.0
+
+
+@click.command()
+@click.argument("file")
+@click.option("--verify", is_flag=True, help="Take no backup: prove that FILE can be restored.")
+@source_options
+@admin_options
+def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | None, admin: AdminClient) -> None:
+    """Save a verified backup of a running cluster to FILE (- for standard output).
+
+    Needs the superuser (--auth) or the operator token (--data-dir). FILE is replaced only by a complete archive.
+
+    With --verify, FILE is anything that `znoded restore` reads an archive from, and no server is asked.
+    """
+    if verify:
+        require_posix("znoded backup --verify")
+        from znoded.cli.backup.verify import verify_backup
+
+        verify_backup(BackupSource(file, identity, s3_endpoint))
+        return
+    if identity or s3_endpoint or file.startswith(S3):
+        raise click.UsageError("S3 and age keys are for --verify; the server writes such backups itself, see [backup]")
+    try:
+        with interrupted_by_sigterm(), _output(file) as output:
+            header, size_bytes = _download(admin, output)
+    except ArchiveDamaged as error:
+        raise click.ClickException(f"the answer of {admin.url} {error}; see the member's log and retry") from error
+    except OSError as error:
+        raise click.ClickException(f"cannot write {file}: {error.strerror or error}") from error
+    if not header.current:
+        click.echo("warning: the member reached no quorum, so the backup may lack the latest writes", err=True)
+    click.echo(f"saved zxid {header.zxid:#x} to {file} ({size_bytes} bytes, verified)", err=not _is_plain_file(file))
+
+
+def _download(admin: AdminClient, output: BinaryIO) -> tuple[Header, int]:
+    size_bytes = 0
+    with (
+        admin.open("GET", "/backup", timeout_s=SILENCE_S) as response,
+        byte_progress("backup", response.length) as advance,
+    ):
+
+        def read(count: int) -> bytes:
+            nonlocal size_bytes
+            try:
+                data = response.read(count)
+            except (OSError, http.client.HTTPException) as error:
+                raise click.ClickException(f"the download from {admin.url} broke off: {error}; retry") from error
+            output.write(data)
+            size_bytes += len(data)
+            advance(len(data))
+            return data
+
+        archive = ArchiveReader(read)
+        for _ in archive.chunks():
+            pass
+    return archive.header, size_bytes
+
+
+def _is_plain_file(path: str) -> bool:
+    """Whether it is, or will be, a regular file that can be replaced: no pipe or device, and not standard output."""
+    return path not in ("-", "/dev/stdout") and (os.path.isfile(path) or not os.path.exists(path))
+
+
+@contextmanager
+def _output(path: str) -> Iterator[BinaryIO]:
+    """A file that takes the place of `path`, durably, if the block succeeds. Only its owner can read it."""
+    if path in ("-", "/dev/stdout"):
+        if sys.stdout.isatty():
+            raise click.ClickException("standard output is a terminal; redirect it or name a file")
+        yield sys.stdout.buffer
+        sys.stdout.buffer.flush()
+    elif not _is_plain_file(path):
+        with open(path, "wb") as device:
+            yield device
+    else:
+        folder, name = os.path.split(os.path.realpath(path))
+        descriptor, temporary = tempfile.mkstemp(".partial", f".{name[:40]}.", folder)
+        try:
+            with open(descriptor, "wb") as file:
+                yield file
+                file.flush()
+                fsync(descriptor)
+            os.replace(temporary, os.path.join(folder, name))
+        finally:
+            with suppress(FileNotFoundError):
+                os.unlink(temporary)
+        if IS_POSIX:  # Windows cannot open a directory
+            Files().sync_directory(folder)

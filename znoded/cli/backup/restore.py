@@ -1,0 +1,120 @@
+"""`znoded restore`: makes a seed, from which a new cluster of any size starts, out of a backup."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from contextlib import ExitStack, closing, suppress
+
+import click
+
+from znoded.backup.store import BackupError
+from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
+from znoded.cli.progress import byte_progress
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.volume import contents_of
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
+from znoded.zab_raft.membership.members import MAX_NUMBER
+from znoded.zab_raft.replica.archive import ArchiveDamaged
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
+from znoded.zab_raft.storage.crash_probe import probe
+from znoded.zab_raft.storage.directory import Origin, read_meta
+from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.log_location import LOCATION_FILE
+from znoded.zab_raft.storage.recovery import Recovery
+from znoded.zab_raft.storage.seed import new_seed
+from znoded.zab_raft.storage.segment import sequence_of
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
+
+USE_ANOTHER = "use another backup"
+
+
+@click.command()
+@click.argument("file")
+@click.option("--data-dir", metavar="NEW", required=True, help="The data directory to make: new or empty.")
+@click.option("--member", metavar="N", type=click.IntRange(0, MAX_NUMBER), help="Write N to NEW/myid, for a zoo.cfg.")
+@source_options
+def restore(file: str, data_dir: str, member: int | None, identity: str | None, s3_endpoint: str | None) -> None:
+    """Make a data directory from a backup. Start all members with it, or with it at one and empty ones at the others.
+
+    FILE is an archive of `znoded backup` (- for standard input), a directory that POST /backup made, or a copy of a
+    stopped member's data directory. A directory or s3://BUCKET/PREFIX of scheduled backups stands for the newest.
+    """
+    try:
+        with interrupted_by_sigterm():
+            if is_data_directory(file):
+                seed_from_directory(file, data_dir, member, "restore")
+                restored = file
+            else:
+                restored = _from_archive(BackupSource(file, identity, s3_endpoint), data_dir, member)
+    except ArchiveDamaged as error:
+        raise click.ClickException(f"{file} {error}; nothing was restored") from error
+    except (BackupError, StorageError) as error:
+        raise click.ClickException(f"cannot restore {file}: {error}") from error
+    except OSError as error:
+        raise click.ClickException(f"cannot restore {file} into {data_dir}: {error}") from error
+    click.echo(f"restored {restored} into {data_dir}")
+    click.echo("Start a standalone server on it, or all members of a cluster; the other data directories must be empty")
+    click.echo("or restored too.")
+
+
+def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> str:
+    with open_archive(source, "restore") as (place, archive), new_seed(data_dir, Origin.RESTORE, member) as seed:
+        archive.unpack(os.path.join(seed, "state"))
+    return f"zxid {archive.header.zxid:#x} of {archive.header.created} from {place}"
+
+
+def seed_from_directory(path: str, data_dir: str, member: int | None, verb: str) -> None:
+    """The source is only read: it may be a read-only snapshot of a file system."""
+    has_log = read_meta(path).initialised
+    if os.path.exists(os.path.join(path, LOCATION_FILE)) and not contents_of(os.path.join(path, "log")):
+        raise DirectoryError(f"its log was in log.dir: copy the files of LOG_DIR/znoded/log into {path}/log first")
+    with ExitStack() as held:
+        _keep_members_out(path, held)
+        names = _stored_files(path)
+        total_bytes = sum(os.path.getsize(os.path.join(path, name)) for name in names)
+        advance = held.enter_context(byte_progress(verb, total_bytes))
+        seed, files = held.enter_context(new_seed(data_dir, Origin.RESTORE, member)), Files()
+        for name in names:
+            files.copy(os.path.join(path, name), os.path.join(seed, name), advance)
+        files.sync_directory(os.path.join(seed, "log"))
+        try:
+            _verify(seed, has_log)
+        except (CheckpointDamaged, LogDamaged) as error:  # the copy is about to be deleted, so name the original
+            raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(path, ""))) from error
+
+
+def _verify(seed: str, has_log: bool) -> None:
+    probe(os.path.join(seed, "state"))
+    with closing(Checkpoint(os.path.join(seed, "state"))) as store:
+        store.source().close()  # which verifies it
+        log = Recovery(os.path.join(seed, "log"), store.index, store.term)
+    if has_log and log.empty:
+        raise DirectoryError(f"its log is missing; {USE_ANOTHER}")
+    log.read()
+    if not log.last_index:
+        raise DirectoryError(f"it holds no data; {USE_ANOTHER}")
+
+
+def _keep_members_out(path: str, held: ExitStack) -> None:
+    """The files of a running member are not of one moment."""
+    try:
+        lock = os.open(os.path.join(path, "lock"), os.O_RDONLY | os.O_CLOEXEC)
+    except FileNotFoundError:
+        return
+    held.callback(os.close, lock)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise DirectoryError("a member is running on it; stop the member, or use `znoded backup`") from None
+
+
+def _stored_files(path: str) -> list[str]:
+    """The checkpoint and the log's segments and sync note, relative to the data directory."""
+    names = [os.path.join("state", DATA_FILE)]
+    if os.path.exists(os.path.join(path, "state", INCREMENT_FILE)):
+        names.append(os.path.join("state", INCREMENT_FILE))
+    with suppress(FileNotFoundError):
+        found = os.listdir(os.path.join(path, "log"))
+        names += [os.path.join("log", name) for name in found if sequence_of(name) is not None or name == NOTE_FILE]
+    return names

@@ -1,0 +1,73 @@
+"""Reads the znodes of a backup. It needs the server's storage, which cannot be imported on Windows."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterable, Iterator
+
+import click
+from kazoo.security import ACL, Id
+
+from znoded.backup.store import BackupError
+from znoded.cli.backup.restore import seed_from_directory
+from znoded.cli.backup.source import BackupSource, is_data_directory
+from znoded.cli.backup.verify import read_backup
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import printable
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.cli.znodes.tree_reader import Znode, server_path
+from znoded.feature_level import UpgradeNeeded
+from znoded.jute.primitives import Reader
+from znoded.member.offline_tree import read_stopped
+from znoded.tree.acl import OPEN_ACL
+from znoded.tree.tree import Tree
+from znoded.tree.znode import parsed_stat
+from znoded.zab_raft.errors import StorageError
+from znoded.zab_raft.replica.archive import ArchiveDamaged
+
+
+class BackupTree:
+    """A `TreeReader` of anything that `znoded restore` takes. All of it is verified first. Raises ClickException."""
+
+    def __init__(self, connection: Connection, source: BackupSource) -> None:
+        self.connection = connection
+        try:
+            if is_data_directory(source.place):
+                self.place, created, self._tree = source.place, "", _read_data_directory(source.place)
+            else:
+                self.place, created, self._tree = read_backup(source, "reading the backup")
+            if self._tree.migration is not None and not self._tree.migration.has_whole_tree:
+                raise BackupError("it was taken before the whole tree had come from ZooKeeper")
+        except ArchiveDamaged as error:
+            raise click.ClickException(printable(f"{source.place} {error}; nothing was changed")) from error
+        except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
+            raise click.ClickException(
+                printable(f"cannot read {source.place}: {error}; nothing was changed")
+            ) from error
+        self.revision = self._tree.zxid
+        self.name = f"the backup of {created}" if created else f"the backup in {self.place}"
+
+    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
+        tree = self._tree
+        for path in paths:
+            key = server_path(self.connection, path).encode()
+            if (node := tree.nodes.get(key)) is not None:
+                acl = [
+                    ACL(perms, Id(_text(scheme), _text(name))) for perms, scheme, name in tree.acls.get(key, OPEN_ACL)
+                ]
+                yield Znode(path, parsed_stat(node), Reader(node).buffer(), acl, tree.kinds.get(key))
+
+    def children(self, path: str) -> list[str]:
+        paths = self._tree.children.get(server_path(self.connection, path).encode(), ())
+        return sorted(_text(each.rpartition(b"/")[2]) for each in paths)
+
+
+def _read_data_directory(path: str) -> Tree:
+    """From a copy: the directory itself is only read."""
+    with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-revert-") as scratch:
+        seed_from_directory(path, scratch, None, "reading the backup")
+        return read_stopped(scratch, is_fresh=True)
+
+
+def _text(text: bytes | None) -> str:
+    return (text or b"").decode(errors="replace")

@@ -1,0 +1,1 @@
+"""The subcommands that show and operate a running cluster."""

@@ -1,0 +1,90 @@
+"""`znoded alarms`: lists and clears the alarms about diverged states, and compares such a state with a backup."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+import click
+
+from znoded.backup.store import BackupError
+from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
+from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.output import counted, json_option, print_json, print_line, print_table, time_text
+from znoded.feature_level import UpgradeNeeded
+from znoded.platforms import require_posix
+from znoded.tree.differences import State, differences
+from znoded.tree.tables import take_everything
+from znoded.zab_raft.errors import StorageError
+from znoded.zab_raft.replica.archive import ArchiveDamaged
+
+
+@click.group()
+def alarms() -> None:
+    """List and clear the alarms about members and proxies whose state diverged, and compare such a state."""
+
+
+@alarms.command("list")
+@json_option
+@admin_options
+def list_(admin: AdminClient, as_json: bool) -> int:
+    """Show who was found with a different state. Exits with 1 if there is an alarm."""
+    answer = admin.json("GET", "/alarms")
+    if as_json:
+        print_json(answer)
+    elif answer["alarms"]:
+        _print_alarms(answer["alarms"])
+    else:
+        print_line("no alarms")
+    return int(bool(answer["alarms"]))
+
+
+@alarms.command()
+@json_option
+@admin_options
+def clear(admin: AdminClient, as_json: bool) -> None:
+    """Clear all alarms of the cluster. Needs the operator token or the superuser."""
+    answer = admin.json("POST", "/alarms/clear")
+    if as_json:
+        print_json(answer)
+        return
+    print_line(f"cleared {counted(len(answer['cleared']), 'alarm')}")
+    if answer["cleared"]:
+        _print_alarms(answer["cleared"])
+
+
+def _print_alarms(listed: list[dict[str, Any]]) -> None:
+    rows = ((each["subject"], each["log_index"], time_text(each["time_ms"])) for each in listed)
+    print_table(("DIVERGED", "LOG INDEX", "FOUND"), rows)
+
+
+@alarms.command()
+@click.argument("first")
+@click.argument("second")
+@source_options
+def compare(first: str, second: str, identity: str | None, s3_endpoint: str | None) -> int:
+    """Show where two states of a cluster differ. Exits with 1 if they do.
+
+    Each is a backup, or a data directory that is not in use, such as DATA/diverged/first. Znodes that were written
+    between the two states are left out, and no data is shown.
+    """
+    require_posix("znoded alarms compare")
+    states = [_read(BackupSource(place, identity, s3_endpoint)) for place in (first, second)]
+    count = 0
+    for line in differences(*states):
+        print_line(line)
+        count += 1
+    print_line(f"{counted(count, 'difference')} between zxid {states[0].zxid:#x} and zxid {states[1].zxid:#x}")
+    return int(count > 0)
+
+
+def _read(source: BackupSource) -> State:
+    from znoded.cli.backup.verify import read_backup  # these load the storage, which Windows cannot
+    from znoded.member.offline_tree import read_stopped
+
+    try:
+        tree = read_stopped(source.place) if is_data_directory(source.place) else read_backup(source, "read").tree
+    except ArchiveDamaged as error:
+        raise click.ClickException(f"{source.place} {error}") from error
+    except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
+        raise click.ClickException(f"cannot read {source.place}: {error}") from error
+    return State(tree.zxid, cast(Any, take_everything(tree)))  # which holds no deletion

@@ -1,0 +1,359 @@
+"""The state of a whole cluster: members and proxies from one admin listener, and each member's `mntr` and `srvr`."""
+
+from __future__ import annotations
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import wraps
+from http import HTTPStatus
+from typing import Any
+
+import click
+
+from znoded.cli.connection.admin_client import (
+    AdminClient,
+    AdminError,
+    admin_address_flags,
+    admin_client,
+    is_admin_given,
+)
+from znoded.cli.connection.diagnosis import diagnosis
+from znoded.cli.connection.kazoo_handler import CLOSED
+from znoded.cli.connection.zk_client import Command, Connection, connection_options
+from znoded.cli.output import address_text
+from znoded.config.addresses import is_wildcard, split_address
+
+WORD_TIMEOUT_S = 3.0
+#: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
+_SRVR_KEYS = {
+    "Mode": "server_state",
+    "Zxid": "zxid",
+    "Connections": "num_alive_connections",
+    "Outstanding": "outstanding_requests",
+    "Node count": "znode_count",
+    "Zookeeper version": "version",
+}
+
+
+@dataclass(slots=True)
+class MemberView:
+    """`problem` says why it is unhealthy; `note` why its figures are missing although it is healthy."""
+
+    number: int | None
+    address: tuple[str, int] | None
+    mode: str = ""
+    is_voter: bool = True
+    lag_entries: int | None = None
+    problem: str = ""
+    note: str = ""
+    #: Of znoded, from `envi`. The version among the figures is that of the ZooKeeper whose protocol it speaks.
+    release: str | None = None
+    figures: dict[str, str] = field(default_factory=dict)
+    #: The server that was asked is a proxy, and so no member.
+    is_proxy: bool = False
+    #: What would leave that proxy without an upstream.
+    warning: str = ""
+    peer_host: str = ""
+
+    @property
+    def name(self) -> str:
+        """How a message names it."""
+        return address_text(*self.address) if self.number is None and self.address else f"member {self.number}"
+
+    def count(self, key: str) -> int | None:
+        """A whole number among its figures."""
+        with suppress(KeyError, ValueError):
+            return int(self.figures[key], 0)
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyView:
+    """A proxy as the server above it reports it. `upstream` names the member or proxy that it follows."""
+
+    name: str
+    address: str
+    upstream: str
+    connections: int
+    lag_ms: int
+    version: str
+    warning: str
+
+
+@dataclass(frozen=True, slots=True)
+class CellView:
+    """One of a proxy's several cells. `problem` says why it is not served."""
+
+    name: str
+    upstream: str | None
+    connections: int
+    tenants: int
+    znodes: int
+    problem: str | None
+
+
+@dataclass(slots=True)
+class ClusterView:
+    """`term` is None unless an admin listener of a cluster was asked; then `members` may be incomplete."""
+
+    members: list[MemberView]
+    term: int | None = None
+    is_changing: bool = False
+    #: The number of the member whose admin listener was asked.
+    asked: int | None = None
+
+    @property
+    def leader(self) -> MemberView | None:
+        """The leader, or the standalone server."""
+        return next((each for each in self.members if each.mode in ("leader", "standalone")), None)
+
+    @property
+    def has_only_proxies(self) -> bool:
+        """Whether no member was asked, so that nothing is known of the leader."""
+        return all(each.is_proxy for each in self.members)
+
+    @property
+    def spare_voters(self) -> int:
+        """How many more voters may fail before the quorum is lost; negative if it is lost."""
+        voters = [each for each in self.members if each.is_voter]
+        return sum(not each.problem for each in voters) - (len(voters) // 2 + 1)
+
+    @property
+    def failures_tolerated(self) -> int | None:
+        """As `spare_voters`, but not below 0. With `--hosts` alone it is what the leader reports, if it does."""
+        leader = self.leader
+        if self.term is not None:
+            return max(self.spare_voters, 0) if leader else 0
+        voters, synced = (leader.count(key) if leader else None for key in ("quorum_size", "synced_followers"))
+        return None if voters is None or synced is None else max(synced - voters // 2, 0)
+
+
+def _quick(connection: Connection) -> Connection:
+    return replace(connection, timeout_s=min(connection.timeout_s, WORD_TIMEOUT_S))
+
+
+def figures_of(connection: Connection, address: tuple[str, int]) -> dict[str, str]:
+    """What a server says by `srvr` and `mntr`, with the keys of `mntr`. Raises OSError."""
+    quick = _quick(connection)
+    lines = dict(re.findall(r"^([\w /]+): (.*)$", quick.word(address, b"srvr"), re.MULTILINE))
+    figures = {key: lines[line] for line, key in _SRVR_KEYS.items() if line in lines}
+    figures |= zip(
+        ("min_latency", "avg_latency", "max_latency"),
+        re.findall(r"[\d.]+", lines.get("Latency min/avg/max", "")),
+        strict=False,
+    )
+    return figures | dict(re.findall(r"^zk_(\w+)\t(.*)$", quick.word(address, b"mntr"), re.MULTILINE))
+
+
+def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
+    """Without `admin`, the members are those of `--hosts`, which may be ZooKeeper. Raises ClickException."""
+    if admin is None:
+        view = ClusterView([MemberView(None, address) for address in connection.addresses])
+    else:
+        try:
+            view = membership_of(admin)
+        except (KeyError, TypeError, AttributeError) as error:
+            raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
+    with ThreadPoolExecutor(len(view.members)) as pool:
+        list(pool.map(lambda member: _ask(connection, member), [each for each in view.members if not each.figures]))
+    _estimate_lags(view)
+    return view
+
+
+def _estimate_lags(view: ClusterView) -> None:
+    newest = view.leader and view.leader.count("zxid")
+    for member in view.members:
+        zxid = member.count("zxid")
+        if member.lag_entries is None and newest and zxid is not None and zxid >> 32 == newest >> 32:
+            member.lag_entries = max(newest - zxid, 0)
+
+
+def complete(view: ClusterView, connection: Connection, admin: AdminClient) -> None:
+    """Get the metrics of members whose client port gave none, as on a secured cluster.
+
+    It tries the servers of `--hosts`, then admin listeners: the given one, and its port at the other members' hosts.
+    """
+    missing = {each.number: each for each in view.members if each.number is not None and not each.figures and each.mode}
+    for address in connection.addresses if missing and connection.hosts else ():
+        with suppress(OSError):
+            number = re.search(r"^serverId=(\d+)$", _quick(connection).word(address, b"conf"), re.MULTILINE)
+            if number and (member := missing.get(int(number[1]))):
+                member.address = address
+                _ask(connection, member)
+    for member in (each for each in missing.values() if not each.figures):
+        with suppress(click.ClickException, KeyError, TypeError, AttributeError):
+            own = admin if member.number == view.asked else admin.at_host(member.peer_host)
+            if own.json("GET", "/members", timeout_s=WORD_TIMEOUT_S)["member"] == member.number:
+                found = _single(own)
+                member.figures, member.release, member.note = found.figures, found.release, ""
+                member.address = member.address or found.address
+                member.problem = member.problem or found.problem
+    _estimate_lags(view)
+
+
+def proxies_of(admin: AdminClient) -> list[ProxyView]:
+    """Those of the whole cluster; at a proxy, those below it. Raises ClickException."""
+    try:
+        listed = admin.json("GET", "/proxies")["proxies"]
+    except AdminError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []  # an older release
+    return [
+        ProxyView(
+            each["name"],
+            each["address"],
+            _upstream(each),
+            each["connections"],
+            each["lag_ms"],
+            each["version"],
+            each.get("warning", ""),
+        )
+        for each in listed
+    ]
+
+
+def cells_of(admin: AdminClient) -> list[CellView]:
+    """Those of a proxy that has several, unless the URL is that of one cell. Raises ClickException."""
+    try:
+        listed = admin.json("GET", "/cells")["cells"]
+    except AdminError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []
+    return [
+        CellView(
+            each["name"],
+            each["upstream"] or None,
+            each["connections"],
+            each["tenants"],
+            each["znodes"],
+            each["fault"] or None,
+        )
+        for each in listed
+    ]
+
+
+def _upstream(proxy: dict[str, Any]) -> str:
+    return str(proxy["via"] or ("this server" if proxy["member"] is None else f"member {proxy['member']}"))
+
+
+def membership_of(admin: AdminClient) -> ClusterView:
+    try:
+        answer = admin.json("GET", "/members")
+    except AdminError as error:
+        if error.status == HTTPStatus.MISDIRECTED_REQUEST:
+            return ClusterView([_proxy(admin)])
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return ClusterView([_single(admin)])
+    members = [
+        MemberView(
+            each["number"],
+            _client_address(each["client"], each["peer"]),
+            "leader"
+            if each["leads"]
+            else ("follower" if each["role"] == "voter" else "observer")
+            if each["connected"]
+            else "",
+            each["phase"] == "voter",
+            each["lag_entries"],
+            each["blocks"] or ("" if each["connected"] else "not connected"),
+            peer_host=split_address(each["peer"])[0].strip("[]") if each["peer"] else "",
+        )
+        for each in answer["members"]
+    ]
+    is_changing = any(each["phase"] != each["role"] for each in answer["members"])
+    return ClusterView(members, answer["term"], is_changing, answer["member"])
+
+
+def _proxy(admin: AdminClient) -> MemberView:
+    view, own = _single(admin), admin.json("GET", "/proxies")["proxy"]
+    view.figures |= {"proxy_name": own["name"], "proxy_upstream": own["upstream"]}
+    view.warning = own.get("warning", "")
+    view.is_proxy, view.is_voter, view.problem = True, False, own["fault"] or view.problem
+    return view
+
+
+def _single(admin: AdminClient) -> MemberView:
+    monitor, server = admin.json("GET", "/commands/monitor"), admin.json("GET", "/commands/srvr")
+    settings = admin.json("GET", "/commands/conf")
+    port = next((each for key in ("client_port", "secureClientPort") if (each := settings.get(key, -1)) > 0), -1)
+    figures = {key: str(value) for key, value in monitor.items()} | {"zxid": server.get("Zxid", "")}
+    problem = monitor["error"] or _problem_in(figures)
+    address = (admin.host, port) if port > 0 else None
+    release = admin.json("GET", "/commands/envi").get("znoded.version")
+    mode = figures.get("server_state", "")
+    return MemberView(None, address, mode, problem=problem, release=release, figures=figures)
+
+
+def _client_address(client: str, peer: str) -> tuple[str, int] | None:
+    if not client:
+        return None
+    host, port = split_address(client)
+    return (split_address(peer)[0] if is_wildcard(client) else host).strip("[]"), port
+
+
+def _ask(connection: Connection, member: MemberView) -> None:
+    """The client port of a member that the cluster hears may be out of reach from here, or need TLS."""
+    if member.address is None:
+        member.note = "no client address in its server line"
+        return
+    try:
+        member.figures = figures_of(connection, member.address)
+        release = re.search(r"^znoded\.version=(.*)$", _quick(connection).word(member.address, b"envi"), re.MULTILINE)
+        member.release = release[1] if release else None
+        member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.figures)
+    except OSError as error:
+        member.note = f"client port: {error.strerror or error}"
+    else:
+        member.note = (
+            "" if member.figures else f"client port: {diagnosis(member.address, CLOSED, connection.tls_context)}"
+        )
+    if member.number is None:
+        member.mode = member.figures.get("server_state", "")
+        member.is_voter = member.mode != "observer" and not member.is_proxy
+        member.problem, member.note = member.note, ""
+    member.problem = member.problem or _problem_in(member.figures)
+
+
+def _is_proxy(connection: Connection, address: tuple[str, int], figures: dict[str, str]) -> bool:
+    """`mntr` tells while the proxy serves, `conf` also while it is cut off. Raises OSError."""
+    if "proxy_name" in figures or figures.get("server_state") in ("leader", "follower", "standalone"):
+        return "proxy_name" in figures
+    return "proxy=true" in _quick(connection).word(address, b"conf").splitlines()
+
+
+def _problem_in(figures: dict[str, str]) -> str:
+    if figures.get("writes_accepted") == "0":
+        return "refuses writes: disk full, or stopping"
+    if figures.get("stalled") == "1":
+        return "stalled, or under repair"
+    if figures.get("server_state") != "read-only":
+        return ""
+    return "read-only: cut off from the cluster" if "proxy_name" in figures else "read-only: no quorum"
+
+
+def cluster_options(command: Command) -> Command:
+    """Give a click command the connection and admin options. It gets `connection` and `admin`.
+
+    `admin` is None if `--hosts` names a cluster and `--admin` is not given: the default may be another cluster's.
+    """
+
+    @admin_address_flags
+    @connection_options
+    @wraps(command)
+    def with_both(connection: Connection, admin: str, data_dir: str | None, **others: Any) -> int | None:
+        client = admin_client(admin, connection.auth, data_dir) if is_admin_given() or not connection.hosts else None
+        return command(connection=connection, admin=client, **others)
+
+    return with_both
+
+
+def required(admin: AdminClient | None) -> AdminClient:
+    """Raises ClickException without an admin listener."""
+    if admin is None:
+        raise click.ClickException("this needs a member's admin listener: give --admin URL")
+    return admin

@@ -1,0 +1,296 @@
+"""`znoded drill`: rehearses a failover on a running cluster, and reports what clients felt of it."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from znoded.cli.cluster.cluster_view import ClusterView, MemberView, cluster_options, figures_of, look, required
+from znoded.cli.cluster.drill_clients import DrillClient, longest_gap_s
+from znoded.cli.cluster.probe import run_probe
+from znoded.cli.cluster.status import TRANSFER_TIMEOUT_S
+from znoded.cli.connection.admin_client import AdminClient, AdminError, is_admin_given
+from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
+from znoded.cli.output import (
+    Coloured,
+    address_text,
+    counted,
+    json_option,
+    print_json,
+    print_line,
+    print_table,
+    session_text,
+    warn,
+)
+from znoded.cli.seconds import Seconds
+from znoded.cli.znodes.tree_reader import LiveTree, Walk, child_path
+from znoded.cli.znodes.writing import write_each
+
+WARM_UP_S = 0.5
+#: Watched beyond one session timeout: a new leader gives each session a full one, and expires at the next tick.
+EXPIRY_MARGIN_S = 3.0
+FAILOVER_TIMEOUT_S = 60.0
+POLL_S = 0.1
+EXPIRED_KEY = "stale_sessions_expired"
+
+
+@click.command()
+@click.option("--path", default="/", show_default=True, help="An existing znode to work below.")
+@click.option(
+    "--run", "command", metavar="COMMAND", help="Cause the failover by this shell command, not by a transfer."
+)
+@click.option(
+    "--observe",
+    "observe_s",
+    metavar="SECONDS",
+    type=Seconds(0.1, 3600),
+    help="How long to watch after it.  [default: --timeout + 3]",
+)
+@click.option("--max-gap", "max_gap_s", metavar="SECONDS", type=Seconds(0), help="Fail above this write gap.")
+@click.option("--probe", is_flag=True, help="No failover: take a lock regularly and export metrics.")
+@click.option("--listen", metavar="HOST:PORT", default="127.0.0.1:9797", show_default=True, help="The probe's metrics.")
+@click.option(
+    "--interval",
+    "interval_s",
+    metavar="SECONDS",
+    type=Seconds(0.01, 86_400),
+    default=10.0,
+    show_default=True,
+    help="Between probes.",
+)
+@click.option("--count", type=click.IntRange(1), help="Exit after so many probes.")
+@json_option
+@cluster_options
+def drill(
+    connection: Connection,
+    admin: AdminClient | None,
+    path: str,
+    command: str | None,
+    observe_s: float | None,
+    max_gap_s: float | None,
+    probe: bool,
+    listen: str,
+    interval_s: float,
+    count: int | None,
+    as_json: bool,
+) -> int:
+    """Rehearse a failover with real sessions and locks, and report the write gap and whether a session expired.
+
+    It transfers leadership, which needs the operator token or the superuser. It refuses a cluster without redundancy.
+    """
+    path = checked_path(path)
+    _refuse_unused(probe)
+    if probe:
+        if admin is not None and not connection.hosts and is_admin_given():
+            connection = _with_hosts(connection, look(connection, admin))
+        return run_probe(connection, path, listen, interval_s, count, as_json)
+    admin = required(admin)
+    before = look(connection, admin)
+    leader = _require_redundancy(before)
+    connection = _with_hosts(connection, before)
+    with _clients(connection, admin, child_path(path, f"znoded-drill-{secrets.token_hex(4)}")) as clients:
+        time.sleep(WARM_UP_S)
+        warn(f"{counted(len(clients), 'session')} hold locks and write; failing over from {leader.name}")
+        start_s = time.monotonic()
+        successor = _transfer(admin) if command is None else _run(command, connection, admin, before, leader)
+        observe_s = observe_s or connection.timeout_s + EXPIRY_MARGIN_S
+        warn(f"{'no new leader' if successor is None else f'member {successor} leads'}; watching for {observe_s:g} s")
+        time.sleep(observe_s)
+        report = _report(clients, start_s, time.monotonic(), max_gap_s, successor)
+    report |= {"previous_leader": leader.number, "expired_in_cluster": _expired_since(connection, before)}
+    if as_json:
+        print_json(report)
+    else:
+        _print(report)
+    return int(not report["passed"])
+
+
+def _refuse_unused(probe: bool) -> None:
+    """Above all, a probe's options without `--probe` must not start a failover."""
+    context = click.get_current_context()
+    unused = ("command", "observe_s", "max_gap_s") if probe else ("listen", "interval_s", "count")
+    for option in context.command.params:
+        if option.name in unused and context.get_parameter_source(option.name) is ParameterSource.COMMANDLINE:
+            raise click.ClickException(f"{option.opts[0]} {'cannot be used with' if probe else 'needs'} --probe")
+
+
+def _require_redundancy(view: ClusterView) -> MemberView:
+    """The leader, if the cluster would keep its quorum without it."""
+    voters = [member for member in view.members if member.is_voter]
+    if view.has_only_proxies:
+        raise click.ClickException("refusing the drill: --admin names a proxy; give the admin listener of a member")
+    if view.leader is None:
+        raise click.ClickException("refusing the drill: the cluster has no leader")
+    if view.is_changing:
+        raise click.ClickException("refusing the drill: a membership change is in progress")
+    if view.spare_voters < 1:
+        causes = [f"{member.name}: {member.problem}" for member in voters if member.problem]
+        cause = "; ".join(causes) or f"it has {counted(len(voters), 'voter')} and needs 3"
+        raise click.ClickException(f"refusing the drill: the cluster has no redundancy ({cause})")
+    return view.leader
+
+
+def _with_hosts(connection: Connection, view: ClusterView) -> Connection:
+    if connection.hosts:
+        return connection
+    hosts = [address_text(*member.address) for member in view.members if member.address and not member.problem]
+    if not hosts:
+        raise click.ClickException("the members' server lines have no client addresses: give --hosts")
+    return replace(connection, hosts=",".join(hosts))
+
+
+@contextmanager
+def _clients(connection: Connection, admin: AdminClient, root: str) -> Iterator[list[DrillClient]]:
+    """A running client at each host. Their sessions and znodes are removed afterwards, whatever happens."""
+    hosts = [address_text(*address) for address in connection.addresses]
+    with connection.open() as client, about(root):
+        _require_same_cluster(admin, client.client_id[0])
+        connection.result(client.create_async(root))
+        try:
+            with ExitStack() as stack:
+                clients = []
+                for number, host in enumerate(hosts):
+                    own = replace(connection, hosts=",".join(hosts[number:] + hosts[:number]) + connection.chroot)
+                    session = stack.enter_context(own.open(in_order=True))
+                    clients.append(DrillClient(own, session, f"{root}/{number}", host))
+                    stack.callback(clients[-1].stop)
+                for number, each in enumerate(clients):
+                    each.start(rival=clients[number - 1])
+                yield clients
+        finally:
+            _remove(connection, client, root)
+
+
+def _require_same_cluster(admin: AdminClient, session_id: int) -> None:
+    try:
+        admin.json("GET", f"/sessions?id={session_text(session_id)}")
+    except AdminError as error:
+        if error.code != "no_session":
+            raise
+        raise click.ClickException("refusing the drill: --hosts and --admin name different clusters") from error
+
+
+def _remove(connection: Connection, client: Any, root: str) -> None:
+    with suppress(click.ClickException, *ERRORS):
+        paths = [znode.path for znode, _ in Walk(LiveTree(connection, client), root)][::-1]
+        if write_each(
+            LiveTree(connection, client), "cleaning up", paths, client.delete_async, missing_is_done=True
+        ) == len(paths):
+            return
+    warn(f"cleanup failed; remove the drill's znodes with: znoded rm -r {root}")
+
+
+def _transfer(admin: AdminClient) -> int | None:
+    try:
+        number: int = admin.json("POST", "/leader/transfer", timeout_s=TRANSFER_TIMEOUT_S)["leader"]
+    except AdminError as error:
+        if error.status != HTTPStatus.GATEWAY_TIMEOUT:
+            raise
+        return None
+    return number
+
+
+def _run(command: str, connection: Connection, admin: AdminClient, view: ClusterView, leader: MemberView) -> int | None:
+    """Run the operator's command and wait for another leader. The admin listener may be that of the one it stops."""
+    named = {"ZNODED_LEADER": str(leader.number), "ZNODED_LEADER_HOST": leader.address[0] if leader.address else ""}
+    done = subprocess.run(command, shell=True, env=os.environ | named, stdout=sys.stderr, check=False)
+    if done.returncode:
+        raise click.ClickException(f"the command of --run exited with status {done.returncode}")
+    deadline_s = time.monotonic() + FAILOVER_TIMEOUT_S
+    while time.monotonic() < deadline_s:
+        for member in view.members:
+            with suppress(OSError):
+                is_other = member is not leader
+                if (
+                    is_other
+                    and member.address
+                    and figures_of(connection, member.address).get("server_state") == "leader"
+                ):
+                    return member.number
+        with suppress(AdminError):
+            if (now := look(connection, admin).leader) and now.number != leader.number:
+                return now.number
+        time.sleep(POLL_S)
+    return None
+
+
+def _expired_since(connection: Connection, before: ClusterView) -> int | None:
+    """How many sessions the members have expired meanwhile, the applications' included; None if none says."""
+    counts = []
+    for member in before.members:
+        earlier = member.count(EXPIRED_KEY)
+        if earlier is not None and member.address:
+            with suppress(OSError, KeyError):
+                counts.append(int(figures_of(connection, member.address)[EXPIRED_KEY]) - earlier)
+    return max(0, *counts) if counts else None
+
+
+def _report(
+    clients: Sequence[DrillClient], start_s: float, end_s: float, max_gap_s: float | None, successor: int | None
+) -> dict[str, Any]:
+    for client in clients:
+        client.stop()
+    sessions: list[dict[str, Any]] = [
+        {
+            "session": session_text(client.session_id),
+            "first_host": client.first_host,
+            "writes": len(client.acknowledged_s),
+            "write_gap_s": round(longest_gap_s(client.acknowledged_s, start_s, end_s), 3),
+            "reconnects": client.reconnects,
+            "expired": client.has_expired,
+            "lock_problem": client.check_lock() or None,
+        }
+        for client in clients
+    ]
+    gap_s = longest_gap_s((each for client in clients for each in client.acknowledged_s), start_s, end_s)
+    checks = {
+        "leadership did not move": successor is None,
+        "a session expired": any(each["expired"] for each in sessions),
+        "a lock failed": any(each["lock_problem"] for each in sessions),
+        "an acknowledged write was lost": any(client.lost_writes for client in clients),
+        "writes did not resume": any(max(client.acknowledged_s, default=0) <= start_s for client in clients),
+        "the write gap is above --max-gap": max_gap_s is not None and gap_s > max_gap_s,
+    }
+    problems = [problem for problem, has_happened in checks.items() if has_happened]
+    return {
+        "passed": not problems,
+        "problems": problems,
+        "leader": successor,
+        "write_gap_s": round(gap_s, 3),
+        "sessions": sessions,
+    }
+
+
+def _print(report: dict[str, Any]) -> None:
+    sessions, in_cluster = report["sessions"], report["expired_in_cluster"]
+    rows = (
+        (
+            *(each[key] for key in ("session", "first_host", "writes")),
+            f"{each['write_gap_s']:.3f} s",
+            each["reconnects"],
+            Coloured("expired", "red") if each["expired"] else "alive",
+            Coloured(each["lock_problem"], "red") if each["lock_problem"] else "kept",
+        )
+        for each in sessions
+    )
+    print_table(("SESSION", "FIRST HOST", "WRITES", "WRITE GAP", "RECONNECTS", "STATE", "LOCK"), rows)
+    if report["leader"] is not None:
+        print_line(f"leader: member {report['previous_leader']} -> member {report['leader']}")
+    print_line(f"write gap: {report['write_gap_s']:.3f} s")
+    others = "unknown" if in_cluster is None else in_cluster
+    print_line(f"sessions expired: {sum(each['expired'] for each in sessions)} of the drill's, {others} in the cluster")
+    if report["passed"]:
+        print_line("passed", "green")
+    else:
+        print_line(f"failed: {'; '.join(report['problems'])}", "red")

@@ -1,0 +1,128 @@
+"""`znoded members`: shows the members of a cluster, and adds, removes and replaces them, through an admin listener."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from http import HTTPStatus
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client, admin_flags, admin_options
+
+TIMEOUT_S = 5.0
+#: Longer than a member waits for its leader.
+CHANGE_TIMEOUT_S = 20.0
+NO_PAGE = "this is a standalone server, or not an admin listener"
+HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client", "blocks")
+
+
+@click.group(invoke_without_command=True)
+@admin_flags
+@click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
+@click.pass_context
+def members(context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool) -> int:
+    """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or there is no leader.
+
+    The subcommands change the members. They need the operator token or the superuser.
+    """
+    if context.invoked_subcommand is not None:
+        given = {name: value for name, value in (("auth", auth), ("data_dir", data_dir)) if value is not None}
+        if context.get_parameter_source("admin") is not ParameterSource.DEFAULT:
+            given["admin"] = admin
+        context.default_map = {context.invoked_subcommand: given}
+        return 0
+    try:
+        client = admin_client(admin, auth, data_dir)
+    except click.BadParameter as error:
+        if error.param_hint != "--admin":
+            raise
+        raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
+    answer = _ask(client, "GET", None, TIMEOUT_S)
+    print("\n".join(_lines(answer)))
+    if incarnations:
+        print()
+        for member in answer["members"]:
+            print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
+    return 1 if not _has_leader(answer) or any(member["blocks"] for member in answer["members"]) else 0
+
+
+@members.command()
+@click.argument("lines", metavar="SERVER_LINE...", nargs=-1, required=True)
+@admin_options
+def add(admin: AdminClient, lines: Sequence[str]) -> None:
+    """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888[:observer][;2181]'."""
+    _change(admin, {"add": lines}, "Start new members with empty data directories.")
+
+
+@members.command()
+@click.argument("numbers", metavar="NUMBER...", nargs=-1, required=True, type=int)
+@admin_options
+def remove(admin: AdminClient, numbers: Sequence[int]) -> None:
+    """Remove members."""
+    _change(admin, {"remove": numbers}, "Stop the removed members.")
+
+
+@members.command()
+@click.argument("number", type=int)
+@click.argument("line", metavar="[SERVER_LINE]", required=False)
+@admin_options
+def replace(admin: AdminClient, number: int, line: str | None) -> None:
+    """Replace a dead member by an empty one: at the same address, or as SERVER_LINE says."""
+    is_same = line is None or line.partition("=")[0].strip() == f"server.{number}"
+    change = {"replace" if is_same else "remove": [number], "add": [] if line is None else [line]}
+    _change(admin, change, "Start the new member, unless it runs and waits to join already.")
+
+
+def _change(admin: AdminClient, change: Mapping[str, object], next_step: str) -> None:
+    answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
+    try:
+        print("\n".join(answer["servers"]))
+    except (KeyError, TypeError) as error:
+        raise click.ClickException(f"{admin.url} is not the admin listener of a cluster member") from error
+    print(f"\n{next_step} Keep the configuration files in step with this list.")
+
+
+def _ask(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
+    try:
+        return admin.json(method, "/members", body, timeout_s)
+    except AdminError as error:
+        if error.status == HTTPStatus.NOT_FOUND:
+            raise click.ClickException(f"{admin.url}/members answers {error.status}: {NO_PAGE}") from error
+        raise
+
+
+def _has_leader(answer: Mapping[str, Any]) -> bool:
+    """`leader` is 0 for none, and for member 0."""
+    return bool(answer["leader"]) or any(member["leads"] for member in answer["members"])
+
+
+def _lines(answer: Mapping[str, Any]) -> Iterable[str]:
+    """The text for an answer. Raises ClickException if it is from something else."""
+    try:
+        leads = f"member {answer['leader']} leads" if _has_leader(answer) else "no leader is known"
+        rows = [_row(member) for member in answer["members"]]
+        first = f"member {answer['member']} answers; {leads}, in term {answer['term']}"
+    except (KeyError, TypeError) as error:
+        raise click.ClickException(f"the server is not a cluster member: its response has no {error}") from error
+    widths = [max(map(len, column)) for column in zip(HEADINGS, *rows, strict=True)]
+    yield first
+    yield ""
+    for row in (HEADINGS, *rows):
+        yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+
+
+def _row(member: Mapping[str, Any]) -> Sequence[str]:
+    """The leader has a star; its own connection is no question."""
+    lag = member["lag_entries"]
+    return (
+        f"{member['number']} *" if member["leads"] else str(member["number"]),
+        member["role"],
+        member["phase"],
+        "yes" if member["connected"] else "no",
+        "?" if lag is None else str(lag),
+        member["peer"],
+        member["client"],
+        member["blocks"],
+    )

@@ -1,0 +1,151 @@
+"""`znoded pre-stop`: the preStop hook of a StatefulSet's members.
+
+The controller deletes pods whatever the state of the others, and asks no disruption budget. A pod runs on until its
+hook returns. Each resize replaces or deletes a pod, so here the membership also follows the number of replicas.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import time
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import click
+
+from znoded.cli.cluster.kubernetes_api import replicas_of
+from znoded.cli.cluster.members import CHANGE_TIMEOUT_S
+from znoded.cli.connection.operator_token import operator_token
+from znoded.net.remote_readiness import State, connection_to, readiness_at
+
+POLL_S = 0.5
+#: After so long without a leader there is no quorum to keep.
+NO_LEADER_S = 5.0
+
+#: The answer of `GET /members`.
+View = Mapping[str, Any]
+#: The state of the member at a peer address.
+StateAt = Callable[[str], State]
+
+
+class Step(NamedTuple):
+    """Why the pod has to wait, and the body of a `POST /members` to send meanwhile."""
+
+    why: str
+    change: Mapping[str, object] | None = None
+
+
+def next_step(view: View, stateful_set: str, replicas: int | None, state_at: StateAt) -> Step | None:
+    """None if the pod may stop. Pod N is member N + 1; members elsewhere are left as they are."""
+    members = {each["number"]: each for each in view["members"]}
+    own = members.pop(view["member"], None)
+    if own is None:
+        return None
+    # An uninstall deletes the Role, and the Service with the others' names. A pod's own name stays in its /etc/hosts.
+    if replicas is None and all(state_at(each["peer"]) is State.DOWN for each in members.values()):
+        return None
+    if own["phase"] == "leaving":
+        return Step("this member is being removed")
+    if replicas is not None and (resize := _resize(own, members, stateful_set, replicas, state_at)):
+        return resize
+    if own["phase"] != "voter":
+        return None
+    voters = [each for each in members.values() if each["role"] == "voter"]
+    unfit = [
+        each["number"]
+        for each in voters
+        if each["phase"] != "voter" or each["blocks"] or state_at(each["peer"]) in (State.DOWN, State.NOT_READY)
+    ]
+    quorum = (1 + sum(each["phase"] == "voter" for each in voters)) // 2 + 1
+    # One or two voters have none to spare, so they wait only until all are ready.
+    if not unfit or len(voters) - len(unfit) >= quorum:
+        return None
+    return Step(f"the quorum needs this member until these are ready: {', '.join(map(str, unfit))}")
+
+
+def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
+    own_pod = re.compile(rf"^{re.escape(stateful_set)}-{own['number'] - 1}(?=\.)")
+    if not own_pod.match(own["peer"]):
+        return None
+
+    def address(kind: str, number: int) -> str:
+        return own_pod.sub(f"{stateful_set}-{number - 1}", own[kind])
+
+    members = {**others, own["number"]: own}
+    if surplus := sorted(n for n, each in members.items() if n > replicas and each["peer"] == address("peer", n)):
+        return Step(f"removing the members {surplus}, for {replicas} replicas", {"remove": surplus})
+    missing = (number for number in range(1, replicas + 1) if number not in members)
+    if ready := [number for number in missing if state_at(address("peer", number)) is State.READY]:
+        lines = [f"server.{n}={address('peer', n)};{address('client', n)}".rstrip(";") for n in ready]
+        return Step(f"adding the members {ready}, for {replicas} replicas", {"add": lines})
+    return None
+
+
+class LocalMember:
+    """The admin listener in this pod."""
+
+    def __init__(self, port: int, is_tls: bool, data_dir: str) -> None:
+        self._connect = partial(connection_to, "localhost", port, is_tls, CHANGE_TIMEOUT_S)
+        self._headers = {"Authorization": f"Bearer {operator_token(data_dir)}", "Content-Type": "application/json"}
+
+    def members(self, change: Mapping[str, object] | None = None) -> View:
+        """Show or change them. The answer has an `error` if that fails."""
+        try:
+            with closing(self._connect()) as connection:
+                method, body = ("POST", json.dumps(change)) if change else ("GET", None)
+                connection.request(method, "/members", body, self._headers)
+                return dict(json.load(connection.getresponse()))
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            return {"error": str(error)}
+
+
+def wait_until_spare(
+    member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
+) -> None:
+    """Raises ClickException after the timeout, or if the member does not answer."""
+    began_s = led_s = time.monotonic()
+    said = ""
+    while (wanted := replicas()) != 0 and "members" in (view := member.members()):
+        if view["leader"]:
+            led_s = time.monotonic()
+            if (step := next_step(view, stateful_set, wanted, state_at)) is None:
+                return
+        elif time.monotonic() - led_s > NO_LEADER_S:
+            return
+        else:
+            step = Step("no leader is known")
+        error = member.members(step.change).get("error") if step.change else None
+        why = f"{step.why}: {error}" if error else step.why
+        if time.monotonic() - began_s > timeout_s:
+            raise click.ClickException(f"stopping after {timeout_s:g} s, although {why}")
+        if why != said:
+            said = why
+            click.echo(f"the stop waits: {why}")
+        time.sleep(POLL_S)
+    if wanted != 0:
+        raise click.ClickException(f"stopping at once, since GET /members failed: {view.get('error')}")
+
+
+@click.command()
+@click.argument("stateful_set")
+@click.option("--data-dir", metavar="DIRECTORY", required=True, help="The member's, for its operator token.")
+@click.option("--account", metavar="DIRECTORY", required=True, help="A service account's token, ca.crt and namespace.")
+@click.option("--admin-port", metavar="PORT", type=click.IntRange(1, 65535), default=8080, help="That of all members.")
+@click.option("--https", is_flag=True, help="The admin listeners use TLS.")
+@click.option("--timeout", metavar="SECONDS", type=click.IntRange(0), default=3600, help="The longest wait.")
+def pre_stop(stateful_set: str, data_dir: str, account: str, admin_port: int, https: bool, timeout: int) -> None:
+    """In a pod of a StatefulSet: wait until its member can stop without the loss of the quorum.
+
+    First it adds or removes members, to match the StatefulSet's replicas. The account reads its scale and namespace.
+    """
+
+    def state_at(peer: str) -> State:
+        return readiness_at(peer, admin_port, https).state
+
+    member = LocalMember(admin_port, https, data_dir)
+    wait_until_spare(member, stateful_set, partial(replicas_of, stateful_set, Path(account)), state_at, timeout)

@@ -1,0 +1,104 @@
+"""`znoded drill --probe`: takes a lock at intervals, and exports availability and latency for Prometheus."""
+
+from __future__ import annotations
+
+import secrets
+import sys
+import time
+from contextlib import suppress
+from itertools import count as counting
+from itertools import islice
+
+import click
+from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
+
+from znoded.cli.connection.zk_client import Connection, about
+from znoded.cli.output import print_json, print_line, time_text
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.cli.znodes.tree_reader import child_path
+from znoded.config.addresses import split_address
+
+LOCK_NAME = "znoded-probe"
+BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+#: Another probe may remove the empty lock just before this one queues.
+QUEUE_TRIES = 5
+
+
+def take_lock(connection: Connection, lock: str) -> float:
+    """Open a session, take the lock and release it. Returns the seconds that taking took. Raises ClickException.
+
+    It is a read lock with Kazoo's names, so probes never wait for each other. Kazoo's own recipe has no deadline
+    while it is disconnected.
+    """
+    result = connection.result
+    with connection.open() as client, about(lock):
+        for tries_left in reversed(range(QUEUE_TRIES)):
+            with suppress(NodeExistsError):
+                result(client.create_async(lock))
+            start_s = time.monotonic()
+            try:
+                own = result(
+                    client.create_async(f"{lock}/{secrets.token_hex(16)}__rlock__", b"probe", None, True, True)
+                )
+                break
+            except NoNodeError:
+                if not tries_left:
+                    raise
+        contenders = result(client.get_children_async(lock))
+        took_s = time.monotonic() - start_s
+        if own.rpartition("/")[2] not in contenders:
+            raise click.ClickException(f"{lock}: the probe's own znode is missing from the queue")
+        result(client.delete_async(own))
+        with suppress(NotEmptyError, NoNodeError, NoAuthError):
+            result(client.delete_async(lock))
+    return took_s
+
+
+def run_probe(
+    connection: Connection, path: str, listen: str, interval_s: float, count: int | None, as_json: bool
+) -> int:
+    """Probe `count` times, or until interrupted. Returns 1 if a probe failed."""
+    connection.check()
+    registry = CollectorRegistry()
+    up = Gauge("znoded_probe_up", "1 if the last probe succeeded", registry=registry)
+    attempts = Counter("znoded_probe_attempts", "Probes", ["result"], registry=registry)
+    duration = Histogram(
+        "znoded_probe_lock_duration_seconds", "Time to take the lock", buckets=BUCKETS_S, registry=registry
+    )
+    last = Gauge("znoded_probe_last_success_timestamp_seconds", "When a probe last succeeded", registry=registry)
+    successes, failures = attempts.labels("success"), attempts.labels("failure")
+    _serve(listen, registry)
+    status, due_s = 0, time.monotonic()
+    with interrupted_by_sigterm():
+        for _ in islice(counting(), count):
+            time.sleep(max(due_s - time.monotonic(), 0))
+            due_s = time.monotonic() + interval_s
+            took_s, error = None, None
+            try:
+                took_s = take_lock(connection, child_path(path, LOCK_NAME))
+            except click.ClickException as failed:
+                status, error = 1, failed.message
+                failures.inc()
+            else:
+                successes.inc()
+                duration.observe(took_s)
+                last.set_to_current_time()
+            up.set(error is None)
+            now = time_text(int(time.time() * 1000))
+            if as_json:
+                print_json({"time": now, "ok": error is None, "lock_duration_s": took_s, "error": error}, one_line=True)
+            else:
+                print_line(f"{now} failed: {error}" if took_s is None else f"{now} ok {took_s * 1000:.1f} ms")
+            sys.stdout.flush()
+    return status
+
+
+def _serve(listen: str, registry: CollectorRegistry) -> None:
+    try:
+        host, port = split_address(listen)
+        start_http_server(port, host.strip("[]") or "0.0.0.0", registry)
+    except (ValueError, OverflowError) as error:
+        raise click.ClickException(f"--listen {listen}: expected HOST:PORT") from error
+    except OSError as error:
+        raise click.ClickException(f"cannot listen on {listen}: {error.strerror}") from error

@@ -1,0 +1,84 @@
+"""`znoded sessions` lists the sessions of a cluster; `znoded expire-session` ends one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+
+from znoded.cli.cluster.cluster_view import WORD_TIMEOUT_S, cluster_options, look, required
+from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import counted, json_option, print_json, print_line, print_table
+
+#: Longer than a member waits for a read and then for the commit.
+EXPIRE_TIMEOUT_S = 20.0
+PATHS_SHOWN = 3
+_CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
+
+
+@click.command()
+@click.argument("session", required=False)
+@json_option
+@cluster_options
+def sessions(connection: Connection, admin: AdminClient | None, session: str | None, as_json: bool) -> None:
+    """List the sessions of the cluster with member, address and ephemerals; or one SESSION with all its ephemerals."""
+    admin = required(admin)
+    found = list(_listed(admin, session))
+    _add_addresses(connection, admin, found)
+    if as_json:
+        print_json(found)
+        return
+    print_table(("SESSION", "MEMBER", "ADDRESS", "TIMEOUT MS", "EPHEMERALS", "PATHS"), map(_row, found))
+    if session is not None:
+        for path in found[0]["ephemerals"]:
+            print_line(path)
+
+
+def _listed(admin: AdminClient, session: str | None) -> Iterator[Any]:
+    query = {} if session is None else {"id": session}
+    while True:
+        page = admin.json("GET", f"/sessions?{urlencode(query, errors='replace')}")
+        yield from page["sessions"]
+        if not page["more"]:
+            return
+        query = {"after": page["sessions"][-1]["id"]}
+
+
+def _add_addresses(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
+    """Only the member that a client is connected to knows its address, so those members are asked for `cons`."""
+    unknown = {each["id"]: each for each in found if each["address"] is None}
+    numbers = {each["member"] for each in unknown.values()}
+    quick = replace(connection, timeout_s=min(connection.timeout_s, WORD_TIMEOUT_S))
+    for member in look(connection, admin).members if unknown else ():
+        if member.number in numbers and member.address and member.figures:
+            with suppress(OSError):
+                for address, session in _CONS_LINE.findall(quick.word(member.address, b"cons")):
+                    if session in unknown:
+                        unknown[session]["address"] = address
+
+
+def _row(session: Any) -> tuple[object, ...]:
+    count, paths = session["ephemeral_count"], session["ephemerals"][:PATHS_SHOWN]
+    shown = " ".join([*paths, *([f"(+{count - len(paths)})"] if count > len(paths) else [])])
+    member = "proxy" if session.get("at_proxy") else session["member"]
+    return session["id"], member, session["address"], session["timeout_ms"], count, shown or None
+
+
+@click.command()
+@click.argument("session")
+@json_option
+@admin_options
+def expire_session(admin: AdminClient, session: str, as_json: bool) -> None:
+    """Expire a SESSION (0x...), which frees its locks. Needs the operator token or the superuser."""
+    query = urlencode({"id": session}, errors="replace")
+    answer = admin.json("POST", f"/sessions/expire?{query}", timeout_s=EXPIRE_TIMEOUT_S)
+    if as_json:
+        print_json(answer)
+    else:
+        print_line(f"expired {answer['expired']}, which had {counted(answer['ephemeral_count'], 'ephemeral')}")

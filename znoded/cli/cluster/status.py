@@ -1,0 +1,307 @@
+"""`znoded status`: the whole cluster on one screen. `znoded transfer-leader`: moves its leadership."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
+
+import click
+from rich.filesize import decimal
+
+from znoded.cli.cluster.cluster_view import (
+    CellView,
+    ClusterView,
+    MemberView,
+    ProxyView,
+    cells_of,
+    cluster_options,
+    complete,
+    look,
+    proxies_of,
+)
+from znoded.cli.cluster.upgrade_state import upgrade_state
+from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import (
+    Coloured,
+    address_text,
+    counted,
+    is_terminal,
+    json_option,
+    print_fitted,
+    print_json,
+    print_line,
+    print_wrapped,
+)
+
+#: Longer than a member waits for a read and then for the new leader.
+TRANSFER_TIMEOUT_S = 20.0
+HEADINGS = (
+    "MEMBER",
+    "CLIENT",
+    "ROLE",
+    "REVISION",
+    "LAG",
+    "CLIENTS",
+    "WATCHES",
+    "AVG/MAX MS",
+    "UP",
+    "VERSION",
+    "HEALTH",
+)
+PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
+CELL_HEADINGS = ("CELL", "UPSTREAM", "CLIENTS", "TENANTS", "ZNODES", "HEALTH")
+#: From this share of its memory limit on, the tree gets a warning.
+NEARLY_FULL = 0.8
+_MEMORY = ("tree_memory_bytes", "tree_memory_limit_bytes", "tree_memory_limit_member")
+_TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
+
+
+@click.command()
+@json_option
+@cluster_options
+def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
+    """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
+
+    So it does while there is an alarm (see znoded alarms).
+
+    With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
+    with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
+    """
+    view = look(connection, admin)
+    if admin:
+        complete(view, connection, admin)
+    leader = view.leader
+    proxies = proxies_of(admin) if admin else []
+    is_healthy = (leader is not None or view.has_only_proxies) and not any(member.problem for member in view.members)
+    cells = cells_of(admin) if admin and view.has_only_proxies else []
+    alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
+    is_healthy = is_healthy and not alarms and not any(cell.problem for cell in cells)
+    source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
+    totals = {name: source.count(key) for name, key in _TOTALS.items()}
+    sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
+    memory = {key: source.count(key) for key in _MEMORY}
+    has_backpressure = any(member.count("backpressure") for member in view.members)
+    upgrade = upgrade_state(view)
+    if as_json:
+        head = {
+            "healthy": is_healthy,
+            "leader": leader and leader.number,
+            "term": view.term,
+            "failures_tolerated": view.failures_tolerated,
+            "divergence_alarms": alarms,
+            "backpressure": has_backpressure,
+            "feature_level": upgrade.level,
+            "upgrade": upgrade.phase,
+        }
+        servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
+        servers |= {"cells": list(map(asdict, cells))} if cells else {}
+        print_json({**head, **totals, **sizes, **memory, **servers})
+        return int(not is_healthy)
+    if cells:
+        _print_cells(view.members[0], cells, is_healthy)
+    else:
+        level = [f"feature level {upgrade.level} ({upgrade.phase})"] if upgrade.phase else []
+        _print_cluster(view, is_healthy, totals, [*_sizes(source), *level])
+    if proxies:
+        _print_proxies(proxies)
+    for each in view.members:
+        if each.warning:
+            print_wrapped(f"this proxy: {each.warning}", "yellow")
+    if upgrade.warning:
+        print_wrapped(f"upgrade: {upgrade.warning}", "yellow")
+    if warning := _memory_warning(source):
+        print_wrapped(warning, "yellow")
+    if has_backpressure:
+        print_wrapped(_backpressure_warning(view), "yellow")
+    if alarms:
+        print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
+    return int(not is_healthy)
+
+
+def _sizes(source: MemberView) -> Iterator[str]:
+    for name, key, setter in (("keyspace", "keyspace", ""), ("memory", "tree_memory", _smallest_voter(source))):
+        size, limit = source.count(f"{key}_bytes"), source.count(f"{key}_limit_bytes")
+        if size is not None and limit:
+            yield f"{name} {decimal(size)} of {decimal(limit)} ({size / limit:.0%})" + (setter and f" at {setter}")
+        elif size is not None:
+            yield f"{name} {decimal(size)}"
+
+
+def _smallest_voter(source: MemberView) -> str:
+    """Empty if there is no other server to tell it from."""
+    number = source.count("tree_memory_limit_member")
+    return "" if number is None or source.mode == "standalone" else f"member {number}"
+
+
+def _memory_warning(source: MemberView) -> str:
+    size, limit = source.count("tree_memory_bytes"), source.count("tree_memory_limit_bytes")
+    if not size or not limit or size < NEARLY_FULL * limit:
+        return ""
+    return (
+        f"memory: the tree takes {size / limit:.0%} of what {_smallest_voter(source) or 'the server'} has for it, "
+        "and writes that do not fit are refused; delete znodes, or add memory there"
+    )
+
+
+def _backpressure_warning(view: ClusterView) -> str:
+    """Members slow writes down from half of their limit on."""
+    behind = ", ".join(
+        f"{member.name} ({decimal(backlog)} of {decimal(limit)})"
+        for member in view.members
+        if (backlog := member.count("log_backlog_bytes"))
+        and (limit := member.count("log_backlog_limit_bytes"))
+        and 2 * backlog >= limit
+    )
+    return "backpressure: writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")
+
+
+def _print_cluster(view: ClusterView, is_healthy: bool, totals: dict[str, int | None], sizes: Iterable[str]) -> None:
+    print_wrapped(_headline(view, is_healthy), "green" if is_healthy else "red")
+    facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
+    print_wrapped(", ".join([*facts, *sizes]))
+    first = int(is_terminal() and all(member.number is None for member in view.members))
+    print_fitted(HEADINGS[first:], (_row(member)[first:] for member in view.members))
+    _print_reasons((member.name, member.problem or member.note) for member in view.members)
+
+
+def _health(problem: str | None, note: str = "") -> Coloured:
+    """A terminal has no room for the reason, which `_print_reasons` puts below the table."""
+    if problem:
+        return Coloured("unhealthy" if is_terminal() else problem, "red")
+    return Coloured(f"ok; {note}" if note and not is_terminal() else "ok", "yellow" if note else "green")
+
+
+def _print_reasons(reasons: Iterable[tuple[str, str | None]]) -> None:
+    for name, reason in reasons:
+        if reason and is_terminal():
+            print_wrapped(f"{name}: {reason}")
+
+
+def _print_cells(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> None:
+    served = sum(not cell.problem for cell in cells)
+    health = "healthy" if is_healthy else "degraded" if served else "unavailable"
+    headline = f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
+    print_wrapped(headline, "green" if is_healthy else "red")
+    print_fitted(CELL_HEADINGS, map(_cell_row, cells))
+    _print_reasons((cell.name, cell.problem) for cell in cells)
+
+
+def _cell_row(cell: CellView) -> tuple[object, ...]:
+    return cell.name, cell.upstream, cell.connections, cell.tenants, cell.znodes, _health(cell.problem)
+
+
+def _print_proxies(proxies: list[ProxyView]) -> None:
+    clients = counted(sum(each.connections for each in proxies), "client")
+    print_wrapped(f"{len(proxies)} {'proxy' if len(proxies) == 1 else 'proxies'} with {clients}")
+    rows = ((each.name, each.address, each.upstream, each.connections, each.lag_ms, each.version) for each in proxies)
+    print_fitted(PROXY_HEADINGS, rows)
+    for each in proxies:
+        if each.warning:
+            print_wrapped(f"proxy {each.name}: {each.warning}", "yellow")
+
+
+def _proxy_headline(proxies: list[MemberView], is_healthy: bool) -> str:
+    serving = sum(not each.problem for each in proxies)
+    health = "healthy" if is_healthy else "degraded" if serving else "unavailable"
+    if len(proxies) > 1:
+        return f"{health}: {serving} of {len(proxies)} proxies serve"
+    figures = proxies[0].figures
+    name, upstream = figures.get("proxy_name", proxies[0].name), figures.get("proxy_upstream")
+    state = "does not serve" if not serving else f"follows {upstream}" if upstream else "serves"
+    return f"{health}: proxy {name} {state}"
+
+
+def _headline(view: ClusterView, is_healthy: bool) -> str:
+    if view.has_only_proxies:
+        return _proxy_headline(view.members, is_healthy)
+    leader = view.leader
+    if view.term is not None and view.spare_voters < 0 and (leader is None or not _reaches_quorum(view)):
+        voters = [member for member in view.members if member.is_voter]
+        found = f"{sum(not member.problem for member in voters)} of {counted(len(voters), 'voter')} in order"
+        return f"unavailable: no quorum: member {view.asked} sees {found}, and {len(voters) // 2 + 1} are needed"
+    if leader is None:
+        cause = "" if view.term is not None else " among these servers: no quorum, or the leader is not in --hosts"
+        return f"unavailable: no leader{cause}"
+    health = "healthy" if is_healthy else "degraded"
+    if leader.mode == "standalone":
+        return f"{health}: standalone server, no redundancy"
+    headline = f"{health}: {leader.name} leads" + ("" if view.term is None else f" in term {view.term}")
+    spare = view.failures_tolerated
+    if spare is None:
+        return headline
+    return f"{headline}, tolerates {counted(spare, 'more failure')}" if spare else f"{headline}, no redundancy"
+
+
+def _reaches_quorum(view: ClusterView) -> bool:
+    """A follower may lack links that its leader has, so only the leader's own view counts against it."""
+    voters = [member for member in view.members if member.is_voter]
+    is_own_view = view.leader is not None and view.leader.number == view.asked
+    return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2
+
+
+def _row(member: MemberView) -> tuple[object, ...]:
+    figures, uptime_ms = member.figures, member.count("uptime")
+    return (
+        member.number,
+        member.address and address_text(*member.address),
+        Coloured(_role(member), "bold" if member.mode == "leader" else ""),
+        member.count("zxid"),
+        member.lag_entries,
+        member.count("num_alive_connections"),
+        member.count("watch_count"),
+        _latency(figures),
+        None if uptime_ms is None else _duration(uptime_ms // 1000),
+        f"znoded {member.release}" if member.release else figures.get("version", "").partition("-")[0][:24] or None,
+        _health(member.problem, member.note),
+    )
+
+
+def _latency(figures: dict[str, str]) -> str | None:
+    """Servers report the maximum in whole milliseconds, and older ones round it down."""
+    try:
+        average, maximum = float(figures["avg_latency"]), float(figures["max_latency"])
+        return f"{average:.1f}/{math.ceil(max(average, maximum))}"
+    except (KeyError, ValueError, OverflowError):
+        return None
+
+
+def _role(member: MemberView) -> str | None:
+    return "proxy" if member.is_proxy else member.mode or None
+
+
+def _duration(seconds: int) -> str:
+    units = ((86_400, "d"), (3_600, "h"), (60, "m"))
+    return next((f"{seconds // size}{unit}" for size, unit in units if seconds >= 2 * size), f"{seconds}s")
+
+
+def _fields(member: MemberView) -> dict[str, object]:
+    return {
+        "number": member.number,
+        "client": member.address and address_text(*member.address),
+        "role": _role(member),
+        "revision": member.count("zxid"),
+        "lag_entries": member.lag_entries,
+        "connections": member.count("num_alive_connections"),
+        "watches": member.count("watch_count"),
+        "uptime_ms": member.count("uptime"),
+        "version": member.figures.get("version"),
+        "znoded_version": member.release,
+        "problem": member.problem or None,
+        "note": member.note or None,
+    }
+
+
+@click.command()
+@click.argument("member", type=click.IntRange(0, 255), required=False)
+@json_option
+@admin_options
+def transfer_leader(admin: AdminClient, member: int | None, as_json: bool) -> None:
+    """Make MEMBER the leader; by default the most current other voter. Needs the operator token or the superuser."""
+    query = "" if member is None else f"?to={member}"
+    answer = admin.json("POST", f"/leader/transfer{query}", timeout_s=TRANSFER_TIMEOUT_S)
+    if as_json:
+        print_json(answer)
+    else:
+        print_line(f"member {answer['leader']} leads in term {answer['term']}")

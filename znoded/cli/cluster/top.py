@@ -1,0 +1,214 @@
+"""`znoded top` shows the busiest paths and clients of a cluster: live in a terminal, or as one report."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+from rich.cells import cell_len
+
+from znoded.cli.cluster.cluster_view import required
+from znoded.cli.cluster.screen import Line, full_screen
+from znoded.cli.connection.admin_client import (
+    TIMEOUT_S,
+    AdminClient,
+    AdminError,
+    admin_address_flags,
+    admin_client,
+    is_admin_given,
+)
+from znoded.cli.connection.admin_discovery import named_listener
+from znoded.cli.connection.zk_client import Connection, checked_path, connection_options
+from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.seconds import Seconds
+from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
+
+MEASURES = ("reads", "writes", "bytes", "events")
+SORTS = ("all", *MEASURES)
+CLIENT_FIELDS = ("session", "login", "address", "process")
+ROWS = 20
+HIDDEN = "(hidden: needs an operator's credentials)"
+NO_OPERATOR = "logins, and the clients of a PATH, are only shown to operators: give --data-dir or --auth"
+PATH_HIDDEN = "not counted: this path does not exist or you may not read it; an operator sees its load"
+#: In a narrow terminal a login is cut to this, so that the columns behind it stay in view.
+NARROW_COLUMNS, NARROW_CELL = 120, 16
+
+
+@dataclass
+class _Source:
+    """Asks for reports. In a live view, `keep_asking` runs in a thread, so that keys and a resize need not wait."""
+
+    admin: AdminClient
+    query: dict[str, Any]
+    chroot: str
+    report: Any = None
+    error: str = ""
+
+    def ask(self) -> None:
+        timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
+        try:
+            report = self.admin.json("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
+        except AdminError as error:
+            if error.status == HTTPStatus.NOT_FOUND:
+                raise AdminError(
+                    f"{self.admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4"
+                ) from None
+            raise
+        for named in (report, *report["paths"]):
+            named["path"] = named["path"].removeprefix(self.chroot) or "/"
+        self.report = report
+
+    def keep_asking(self) -> None:
+        while True:
+            try:
+                self.ask()
+                self.error = ""
+            except AdminError as error:
+                self.error = error.message
+                time.sleep(1)
+
+
+@click.command()
+@click.argument("path", default="/")
+@click.option("--sort", type=click.Choice(SORTS), default="all", help="Default: all, the sum without bytes.")
+@click.option("-n", "--limit", type=click.IntRange(1, 1000), help=f"Rows per table.  [default: {ROWS}, or what fits]")
+@click.option("--interval", type=Seconds(0.1, 30), default=1, show_default=True, help="How long a report measures.")
+@click.option("--depth", type=click.IntRange(0, 64), help="Sum up subtrees, this many levels below PATH.")
+@click.option("--once", is_flag=True, help="Print one report, also in a terminal.")
+@json_option
+@admin_address_flags
+@connection_options
+def top(
+    connection: Connection,
+    admin: str,
+    data_dir: str | None,
+    path: str,
+    sort: str,
+    limit: int | None,
+    interval: float,
+    depth: int | None,
+    once: bool,
+    as_json: bool,
+) -> None:
+    """Show the busiest paths and clients of the cluster, at and below PATH.
+
+    It is live in a terminal, where q quits and a, r, w, b and e sort. Otherwise it prints one report.
+    """
+    is_live = is_terminal() and not (once or as_json) and os.environ.get("TERM") not in ("dumb", "unknown")
+    query = {
+        "path": os.fsencode((connection.chroot + checked_path(path)).rstrip("/") or "/"),
+        "sort": sort,
+        "limit": limit or (100 if is_live else ROWS),
+        "interval_ms": round(interval * 1000),
+    }
+    listener = _listener(replace(connection, token_dir=data_dir), admin)
+    source = _Source(listener, query if depth is None else {**query, "depth": depth}, connection.chroot)
+    source.ask()
+    if is_live:
+        _show_live(source)
+    elif as_json:
+        print_json(source.report)
+    else:
+        _print(source.report)
+
+
+def _listener(connection: Connection, url: str) -> AdminClient:
+    """With `--hosts` alone, the default of `--admin` is not used: it may be another cluster's."""
+    if is_admin_given() or not connection.hosts:
+        return admin_client(url, connection.auth, connection.token_dir)
+    with connection.open() as client:
+        try:
+            return required(named_listener(connection, client))
+        except AdminError as error:
+            raise AdminError(f"{error.message}; give another admin listener with --admin URL") from None
+
+
+def _print(report: Any) -> None:
+    """In a pipe, each line begins with its kind."""
+    paths, clients = _tables(report)
+    if is_terminal():
+        print_line(_summary(report))
+        for headings, *rows in (paths, clients):
+            print()
+            print_table(headings, rows)
+        if not report["operator"]:
+            warn(NO_OPERATOR)
+    else:
+        print_table((), [("total", *(report["total"][each] for each in MEASURES), report["path"])])
+        print_table((), [("path", *row) for row in paths[1:]] + [("client", *row) for row in clients[1:]])
+    for line in _missing(report):
+        warn(line)
+
+
+def _tables(report: Any) -> tuple[list[list[Any]], list[list[Any]]]:
+    """Those of the paths and of the clients. The first row is the headings."""
+
+    def table(rows: Sequence[Any], fields: Sequence[str]) -> list[list[Any]]:
+        columns = (*MEASURES, *fields)
+        return [[each.upper() for each in columns], *([row[each] for each in columns] for row in rows)]
+
+    hidden = [{**report["hidden"], "path": HIDDEN}] if report["hidden"] else []
+    return table([*hidden, *report["paths"]], ("path",)), table(report["clients"], CLIENT_FIELDS)
+
+
+def _summary(report: Any) -> str:
+    counts = ", ".join(f"{report['total'][each]:,} {each}" for each in MEASURES)
+    return f"{report['path']} in {report['interval_ms'] / 1000:g} s: {counts}"
+
+
+def _missing(report: Any) -> list[str]:
+    silent = [f"not counted: {each['name']} {each['error']}" for each in report["processes"] if each["error"]]
+    return [PATH_HIDDEN, *silent] if report["path_hidden"] else silent
+
+
+def _show_live(source: _Source) -> None:
+    threading.Thread(target=source.keep_asking, daemon=True).start()
+    sorts = {each[0]: each for each in SORTS}
+    with suppress(KeyboardInterrupt), interrupted_by_sigterm(), full_screen() as screen:
+        while True:
+            screen.show(_lines(source.report, source.error, *screen.size))
+            key = screen.next_key(SIGNAL_CHECK_S)
+            raise_if_terminated()
+            if key == "q":
+                return
+            source.query["sort"] = sorts.get(key, source.query["sort"])
+
+
+def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
+    """Each table gets half of the room, and what the other does not need."""
+    notes = [f"out of date, retrying: {error}"] if error else []
+    if missing := _missing(report):
+        notes.append("; ".join(missing))
+    if not report["operator"]:
+        notes.append(NO_OPERATOR)
+    keys = f"sorted by {report['sort']}; keys: (a)ll (r)eads (w)rites (b)ytes (e)vents (q)uit"
+    lines: list[Line] = [(_summary(report), True), (keys, False), *((note, True) for note in notes)]
+    paths, clients = _tables(report)
+    if columns < NARROW_COLUMNS:
+        clients = [[*row[:-3], row[-3] and row[-3][:NARROW_CELL], *row[-2:]] for row in clients]
+    room = max(4, height - len(lines) - 2)
+    paths = paths[: max(room // 2, room - len(clients))]
+    for table in (paths, clients[: room - len(paths)]):
+        lines += [("", False), *((line, not index) for index, line in enumerate(_aligned(table)))]
+    return lines
+
+
+def _aligned(table: list[list[Any]]) -> list[str]:
+    """Numbers to the right, and text to the left."""
+    cells = [[f"{each:,}" if isinstance(each, int) else printable(each or "-") for each in row] for row in table]
+    widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
+    return [
+        "  ".join(
+            text.rjust(width) if index < len(MEASURES) else text + " " * (width - cell_len(text))
+            for index, (text, width) in enumerate(zip(row, widths, strict=True))
+        ).rstrip()
+        for row in cells
+    ]

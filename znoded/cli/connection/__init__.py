@@ -1,0 +1,1 @@
+"""How subcommands reach a server: through a client port with Kazoo, or through an admin listener."""

@@ -1,0 +1,82 @@
+"""Finds out why client ports do not serve, by four-letter words."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from znoded.cli.connection.kazoo_handler import CLOSED, Problems
+from znoded.cli.output import address_text, printable
+
+WORD_BYTES_MOST = 1 << 26
+DIAGNOSIS_TIMEOUT_S = 2.0
+NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"
+NO_QUORUM = "it is not serving: no quorum, or it is still starting"
+
+
+def ask_word(address: tuple[str, int], word: bytes, context: ssl.SSLContext | None, timeout_s: float) -> str:
+    """A server's answer to a four-letter word. Raises OSError."""
+    deadline_s = time.monotonic() + timeout_s
+    with (
+        socket.create_connection(address, timeout_s) as plain,
+        context.wrap_socket(plain, server_hostname=address[0]) if context else plain as stream,
+    ):
+        stream.sendall(word)
+        answer = bytearray()
+        while len(answer) < WORD_BYTES_MOST and time.monotonic() < deadline_s and (part := stream.recv(1 << 16)):
+            answer += part
+    return answer.decode(errors="replace")
+
+
+def connect_causes(addresses: list[tuple[str, int]], problems: Problems, context: ssl.SSLContext | None) -> str:
+    """`HOST:PORT,...: cause; ...`. A server that is not serving is the likeliest cause, and comes first."""
+
+    def cause(address: tuple[str, int]) -> str:
+        found = problems.unresolved.get(address[0]) or problems.causes.get(address, "no answer")
+        return diagnosis(address, found, context) if found in (CLOSED, "no answer") else found
+
+    hosts: dict[str, list[str]] = {NO_QUORUM: []}
+    with ThreadPoolExecutor(len(addresses)) as pool:
+        for address, text in zip(addresses, pool.map(cause, addresses), strict=True):
+            hosts.setdefault(text, []).append(address_text(*address))
+    return printable("; ".join(f"{','.join(names)}: {text}" for text, names in hosts.items() if names))
+
+
+def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | None) -> str:
+    """Why a port gave no service, as `seen`. A server closes a connection without a reason, but answers `srvr`."""
+    answer = ""
+    try:
+        answer = ask_word(address, b"srvr", context, DIAGNOSIS_TIMEOUT_S)
+    except TimeoutError:
+        with suppress(OSError):  # a TLS server waits for more than four bytes
+            if not context and _speaks_tls(address):
+                return NEEDS_TLS
+        return "no answer within --timeout (host down, firewall, or a stalled process)"
+    except OSError as error:
+        if "CERTIFICATE" in str(error) or "UNKNOWN_CA" in str(error):
+            return f"it refuses the client certificate, or requires one (--tls-cert): {error.strerror}"
+    if "not currently serving" in answer or "Mode: read-only" in answer:
+        return NO_QUORUM
+    if "not in the whitelist" in answer:
+        return f"{seen}, and does not allow srvr, which would tell why (see its log)"
+    if "Mode: " in answer:
+        return f"{seen}, although it runs: no quorum, a connection limit, or a required login (see its log)"
+    with suppress(OSError):
+        if context and ask_word(address, b"srvr", None, DIAGNOSIS_TIMEOUT_S):
+            return "this port does not use TLS; leave out the TLS options"
+        if not context and _speaks_tls(address):
+            return NEEDS_TLS
+    return f"{seen}: not a client port, a connection limit, or a refused client certificate (see its log)"
+
+
+def _speaks_tls(address: tuple[str, int]) -> bool:
+    """A certificate that fails the check against no CA at all proves it. Raises OSError."""
+    with socket.create_connection(address, DIAGNOSIS_TIMEOUT_S) as plain:
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(plain, server_hostname=address[0]).close()
+        except ssl.SSLCertVerificationError:
+            return True
+    return False

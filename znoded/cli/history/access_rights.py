@@ -1,0 +1,79 @@
+"""What ACLs allow a connection, and how two ACLs compare. An ACL is a sequence of Kazoo's entries."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from kazoo.security import ACL, Id
+
+from znoded.cli.connection.kazoo_requests import who_am_i
+from znoded.cli.connection.zk_client import Connection
+from znoded.jute.ops import Perm
+from znoded.jute.records import Acl
+from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_user
+
+_ANYONE = Id("world", "anyone")
+
+
+class Rights:
+    """Those of one connection."""
+
+    def __init__(self, identities: Sequence[Identity]) -> None:
+        self._identities = identities
+        #: Without ADMIN an ACL is shown without its hashes, so the user's name must do.
+        self._matching = [
+            *identities,
+            *((b"digest", shown_user(name) + b":x") for of, name in identities if of == b"digest"),
+        ]
+
+    @classmethod
+    def of(cls, connection: Connection, client: Any) -> Rights:
+        """Asks the server."""
+        digests = [(b"digest", digest_id(secret.encode())) for scheme, secret in client.auth_data if scheme == "digest"]
+        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != b"digest")])
+
+    def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
+        """Those of the needed permissions that the ACL does not give."""
+        stored = stored_acl(acl) if needed else ()
+        wanted = (Perm.CREATE, Perm.DELETE, Perm.WRITE, Perm.ADMIN)
+        return [perm for perm in wanted if perm & needed and not allowed(stored, perm, self._matching)]
+
+    def own_entries(self) -> list[Any]:
+        """Entries that let this caller write, also in a later run. Others share an address, so it gets no READ."""
+        if SUPER in self._identities:
+            return [ACL(0, _ANYONE)]  # an ACL cannot be empty
+        ids = [Id(scheme.decode(), name.decode(errors="replace")) for scheme, name in self._identities]
+        logins = [ACL(int(Perm.ALL), each) for each in ids if each.scheme != "ip"]
+        return logins or [ACL(int(Perm.ALL) & ~READ, each) for each in ids]
+
+
+def stored_acl(acl: Sequence[Any]) -> Acls:
+    """In the server's form."""
+    return tuple(Acl(entry.perms, entry.id.scheme.encode(), (entry.id.id or "").encode()) for entry in acl)
+
+
+def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:
+    """What a reader without ADMIN can compare."""
+    return {
+        (perms, scheme, name.partition(":")[0] if scheme == "digest" else name or "") for perms, (scheme, name) in acl
+    }
+
+
+def has_no_other_readers(acl: Sequence[Any], other: Sequence[Any]) -> bool:
+    """Whether all who may read by `acl` may read by `other`."""
+    return all(_granted(other, entry.id) & READ for entry in acl if entry.perms & READ)
+
+
+def intersection(acl: Sequence[Any], other: Sequence[Any]) -> list[Any]:
+    """What both ACLs grant."""
+    ids = dict.fromkeys(entry.id for entry in (*acl, *other))
+    return [ACL(perms, each) for each in ids if (perms := _granted(acl, each) & _granted(other, each))]
+
+
+def _granted(acl: Sequence[Any], identity: Any) -> int:
+    perms = 0
+    for entry in acl:
+        if entry.id in (identity, _ANYONE):
+            perms |= entry.perms
+    return perms

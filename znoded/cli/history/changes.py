@@ -1,0 +1,202 @@
+"""`znoded history`: the changes of a znode or a subtree that a member has kept."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator
+from http import HTTPStatus
+from itertools import islice
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
+from znoded.cli.connection.zk_client import Connection, connection_options, path_argument
+from znoded.cli.output import (
+    Coloured,
+    as_text,
+    counted,
+    is_terminal,
+    json_option,
+    preview,
+    print_json,
+    print_line,
+    print_table,
+    time_text,
+    value_fields,
+    warn,
+)
+from znoded.cli.znodes.tree_reader import history_client, server_path, stat_fields, znode_of
+
+_COLOURS = {"created": "green", "deleted": "red", "+": "green", "-": "red"}
+#: What made a change, where that was no request of a client.
+_CAUSES = {
+    "close": "close of session",
+    "expiry": "expiry of session",
+    "ttl": "end of TTL",
+    "container": "removal of empty container",
+    "lock_delay": "end of lock-delay",
+    "zookeeper": "ZooKeeper",
+    "server": "the cluster",
+}
+#: A page of a subtree reads on until its mass deletions are complete.
+SUBTREE_TIMEOUT_S = 120.0
+PAGE_CHANGES = 1_000
+#: Of a subtree, so that the newest do not scroll out of a terminal.
+TERMINAL_CHANGES = 40
+
+
+@click.command()
+@path_argument()
+@click.option("-r", "-R", "--recursive", is_flag=True, help="Of the whole subtree, with a mass deletion as one line.")
+@click.option("--no-fold", is_flag=True, help="With --recursive: list each deletion.")
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1),
+    help=f"Only the latest so many changes.  [default: all; {TERMINAL_CHANGES} of a subtree on a terminal]",
+)
+@click.option("--diff", is_flag=True, help="Show how each change altered the text.")
+@json_option
+@admin_address_flags
+@connection_options
+def history(
+    connection: Connection,
+    admin: str,
+    data_dir: str | None,
+    path: str,
+    recursive: bool,
+    no_fold: bool,
+    count: int | None,
+    diff: bool,
+    as_json: bool,
+) -> int:
+    """Show the changes of a znode, newest first, also after its deletion. Reads from --admin.
+
+    Operators also see who made each change.
+    """
+    is_cut = count is None and recursive and is_terminal() and not as_json
+    count = TERMINAL_CHANGES if is_cut else count
+    pages = _Pages(
+        history_client(connection, admin, data_dir), connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES)
+    )
+    changes = islice(pages.of_subtree(not no_fold) if recursive else pages.of_znode(), count)
+    if as_json:
+        print_json([{**each, **{key: _fields(each[key]) for key in ("previous", "current")}} for each in changes])
+    elif diff:
+        for change in changes:
+            _print_diff(change)
+    else:
+        rows = list(map(_row, changes))
+        headings = ["REVISION", "TIME", "CHANGE", *["PATH"] * recursive, "VERSION", "VALUE"]
+        headings += ["BY"] * (recursive or any(row[-1] for row in rows))
+        print_table(headings, (row[: len(headings)] for row in rows))
+    if is_cut and (pages.shown > TERMINAL_CHANGES or pages.has_more):
+        warn("there are earlier changes: -n shows more, and a pipe gets all")
+    if pages.hidden:
+        hidden = "some changes are" if recursive else counted(pages.hidden, "change")
+        warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
+    elif not pages.shown:
+        warn(f"{path}: no change since revision {pages.oldest}, the oldest that is kept")
+    if pages.had_children and not recursive:
+        warn(f"{path}: its children were deleted before it; --recursive shows the revision that has them all")
+    if pages.hides_authors and is_terminal():
+        warn("only operators see who made a change: give --data-dir, or the superuser as --auth")
+    return 1 if pages.hidden else 0
+
+
+class _Pages:
+    """The changes, fetched as they are needed."""
+
+    def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
+        self._admin = admin
+        self._chroot = connection.chroot
+        self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
+        self.shown = self.hidden = self.oldest = 0
+        self.hides_authors = self.has_more = self.had_children = False
+
+    def of_znode(self) -> Iterator[Any]:
+        return self._changes("/znode/history", "hidden", "next_before", "before")
+
+    def of_subtree(self, folds: bool) -> Iterator[Any]:
+        self._query["fold"] = "true" if folds else "false"
+        try:
+            for change in self._changes("/znode/changes", "has_hidden", "next", "cursor"):
+                yield {**change, "path": change["path"].removeprefix(self._chroot) or "/"}
+        except AdminError as error:
+            if error.status == HTTPStatus.NOT_FOUND:
+                raise click.ClickException(f"{self._admin.url} is too old: --recursive needs znoded 0.5") from error
+            raise
+
+    def _changes(self, route: str, hidden_key: str, next_key: str, parameter: str) -> Iterator[Any]:
+        while True:
+            page = self._admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
+            self.shown += len(page["changes"])
+            self.hidden += page[hidden_key]
+            self.oldest, self.has_more = page["oldest_revision"], page[next_key] is not None
+            for change in page["changes"]:
+                author = change.setdefault("author", None)
+                self.hides_authors |= author is not None and "session" not in author
+                if change["previous"] and not change["current"]:
+                    self.had_children |= change["previous"]["stat"]["cversion"] > 0
+                yield change
+            if not self.has_more:
+                return
+            self._query[parameter] = page[next_key]
+
+
+def _fields(version: Any) -> dict[str, object] | None:
+    if version is None:
+        return None
+    znode = znode_of("", version)
+    return {**value_fields(znode.value), "stat": znode.stat and stat_fields(znode.stat)}
+
+
+def _author_text(author: Any) -> str | None:
+    """None for a client whom this viewer may not know."""
+    if author is None:
+        return "unknown"
+    parts = [_CAUSES.get(author["cause"]), author.get("session")]
+    login = ",".join(author.get("logins", ())) or ("anonymous" if author.get("address") else None)
+    if author["cause"] in ("client", "api"):
+        return " ".join(filter(None, [login, author.get("address"), author.get("session")])) or None
+    return " ".join(filter(None, [*parts, login, author.get("address")]))
+
+
+def _folded_text(change: Any) -> str | None:
+    if change.get("count", 1) == 1:
+        return None
+    where = "" if change["includes_path"] else " below it"
+    return f"{change['count']} znodes{where}, all there at revision {change['revision'] - 1}"
+
+
+def _row(change: Any) -> tuple[object, ...]:
+    current, kind = change["current"], Coloured(change["kind"], _COLOURS.get(change["kind"], ""))
+    after = (
+        (current["stat"]["version"], preview(znode_of("", current).value)) if current else (None, _folded_text(change))
+    )
+    path = [change["path"]] if "path" in change else []
+    return change["revision"], time_text(change["time_ms"]), kind, *path, *after, _author_text(change["author"])
+
+
+def _print_diff(change: Any) -> None:
+    author = _author_text(change["author"])
+    parts = (
+        time_text(change["time_ms"]),
+        change["kind"],
+        change.get("path"),
+        _folded_text(change),
+        author and f"by {author}",
+    )
+    print_line("  ".join([f"revision {change['revision']}", *filter(None, parts)]), "bold")
+    for line in islice(
+        difflib.unified_diff(_lines(change["previous"]), _lines(change["current"]), lineterm=""), 2, None
+    ):
+        print_line(line.expandtabs(), _COLOURS.get(line[0], ""))
+
+
+def _lines(version: Any) -> list[str]:
+    value = (version and znode_of("", version).value) or b""
+    text = as_text(value)
+    return value.hex("\n", -32).split("\n") if text is None else text.splitlines()

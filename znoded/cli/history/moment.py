@@ -1,0 +1,156 @@
+"""A point in the history as people type it: a revision, a time or an age."""
+
+from __future__ import annotations
+
+import re
+import time
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from http import HTTPStatus
+from typing import Any, Literal, NamedTuple
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.output import time_text
+from znoded.units import duration_ms
+
+FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
+_MAX_LONG = (1 << 63) - 1
+_UNITS = {"s": "seconds?|secs", "m": "minutes?|mins", "h": "hours?|hrs?", "d": "days?"}
+_TIME_OF_DAY = re.compile(
+    r"(?:(today|yesterday) (?:at )?)?(\d{1,2})((?::\d\d){1,2}(?:[.,]\d+)?)? ?([ap]m)? ?(z|[+-][\d:]+)?"
+)
+#: As `date`, git, systemd, HTTP and web servers' logs print a time, without the zone's name, and as people write it.
+_PRINTED = (
+    "%a %b %d %H:%M:%S %Y",
+    "%a %b %d %H:%M:%S %Y %z",
+    "%a %b %d %I:%M:%S %p %Y",
+    "%a %d %b %H:%M:%S %Y",
+    "%a %d %b %Y %I:%M:%S %p",
+    "%a %Y-%m-%d %H:%M:%S",
+    "%a, %d %b %Y %H:%M:%S",
+    "%a, %d %b %Y %H:%M:%S %z",
+    "%d/%b/%Y:%H:%M:%S %z",
+    "%Y-%m-%d %I:%M%p",
+    "%Y-%m-%d %I:%M %p",
+)
+#: As journalctl and syslog print it.
+_WITHOUT_YEAR = ("%b %d %H:%M:%S", "%b %d %H:%M:%S.%f", "%b %d %H:%M")
+
+
+class Moment(NamedTuple):
+    """An age counts back from the server's clock, which stamps the changes."""
+
+    kind: Literal["revision", "time_ms", "age_ms"]
+    number: int
+
+
+class MomentType(click.ParamType):  # type: ignore[type-arg,unused-ignore]
+    """The type of `--at` and `--to`."""
+
+    name = "revision|time|age"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Moment:
+        moment = parse_moment(value, datetime.now(UTC))
+        if moment is None:
+            self.fail(f"{value!r} is not a revision, a time or an age; give {FORMS}", param, ctx)
+        return moment
+
+
+def parse_moment(text: str, now: datetime) -> Moment | None:
+    """A time without a zone is local. One without a date is the last such time before `now`."""
+    text = " ".join(text.lower().split())
+    with suppress(ValueError):
+        return Moment("revision", int(text, 16 if text.startswith("0x") else 10))
+    if (age_ms := _age_ms(text)) is not None:
+        return Moment("age_ms", min(age_ms, _MAX_LONG))
+    with suppress(ValueError, OverflowError, OSError):
+        return Moment("time_ms", max(0, round(_time(text, now).timestamp() * 1000)))
+    return None
+
+
+def _age_ms(text: str) -> int | None:
+    text = re.sub(r"^(?:now ?)?- ?| ago$", "", text)
+    for unit, words in _UNITS.items():
+        text = re.sub(rf"(?<=[\d ])(?:{words})\b", unit, text)
+    return 0 if text == "now" else duration_ms(re.sub(r"^an? ", "1", text))
+
+
+def _time(text: str, now: datetime) -> datetime:
+    """Raises ValueError."""
+    if text.startswith("@"):
+        return datetime.fromtimestamp(float(text[1:]), UTC)
+    text, zone = _without_zone_name(text)
+    if match := _TIME_OF_DAY.fullmatch(text):
+        day, hour, rest, half, offset = match.groups(default="")
+        if half and 1 <= int(hour) <= 12:
+            hour = str(int(hour) % 12 + 12 * (half == "pm"))
+        elif half or not rest:
+            raise ValueError(text)
+        clock = datetime.fromisoformat(f"{now.date()}T{hour:0>2}{rest}{offset.upper()}")
+        zone = clock.tzinfo or zone
+        today = datetime.combine(now.astimezone(zone).date(), clock.time(), zone)
+        days_back = {"today": [0], "yesterday": [1], "": [0, 1]}[day]
+        return _latest([today - timedelta(days=days) for days in days_back], now)
+    for form in _WITHOUT_YEAR:
+        with suppress(ValueError):
+            parsed = datetime.strptime(f"{now.year} {text}", f"%Y {form}").replace(tzinfo=zone)
+            is_last_year = parsed.month > now.month + 6
+            return _latest([parsed.replace(year=now.year - is_last_year)], now)
+    parsed = _dated(text)
+    return _latest([parsed.replace(tzinfo=parsed.tzinfo or zone)], now)
+
+
+def _without_zone_name(text: str) -> tuple[str, tzinfo | None]:
+    """Of names, only UTC and the local ones are clear. Each has its own offset, whatever the season."""
+    names = {time.tzname[1].lower(): -time.altzone, time.tzname[0].lower(): -time.timezone, "utc": 0, "gmt": 0}
+    for name, offset_s in names.items():
+        rest, count = re.subn(rf"(?:(?<=\d)| ){re.escape(name)}(?= |$)", "", text)
+        if count:
+            return rest, timezone(timedelta(seconds=offset_s))
+    return text, None
+
+
+def _dated(text: str) -> datetime:
+    """Raises ValueError."""
+    for form in _PRINTED:
+        with suppress(ValueError):
+            return datetime.strptime(text, form)
+    text = re.sub(r"^(\d{4})/(\d\d)/", r"\1-\2-", text)
+    return datetime.fromisoformat(re.sub(r"(?<=\d) (?=\d:)", " 0", text).upper())
+
+
+def _latest(candidates: list[datetime], now: datetime) -> datetime:
+    """The latest that has passed, or else the earliest. When clocks are put back, a local time occurs twice."""
+    times = sorted((each.replace(fold=fold) for each in candidates for fold in (0, 1)), key=datetime.timestamp)
+    passed = [each for each in times if each.timestamp() <= now.timestamp() + 60]
+    return passed[-1] if passed else times[0]
+
+
+def revision_of(admin: AdminClient, moment: Moment) -> int:
+    """The revision of the tree at that moment. Raises ClickException, which says how far the history reaches."""
+    if moment.kind == "revision":
+        return moment.number
+    try:
+        answer = admin.json("GET", f"/znode/revision?{moment.kind}={moment.number}")
+    except AdminError as error:
+        if error.status == HTTPStatus.NOT_FOUND:
+            raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5") from error
+        raise
+    if answer["revision"] is None:
+        asked = time_text(answer["time_ms"])
+        if answer["time_ms"] > answer["now_ms"]:
+            raise click.ClickException(f"{asked} is in the future: the server's time is {time_text(answer['now_ms'])}")
+        raise click.ClickException(f"{asked} is too long ago: {_reach_text(answer)}")
+    return int(answer["revision"])
+
+
+def history_reach(admin: AdminClient) -> str:
+    """How far back the member's history reaches, in words. Raises AdminError."""
+    return _reach_text(admin.json("GET", "/znode/revision"))
+
+
+def _reach_text(answer: Any) -> str:
+    since = time_text(answer["oldest_time_ms"] + 999)  # rounded up, so that it can be typed
+    return f"the history reaches back to {since}, revision {answer['oldest_revision']}"

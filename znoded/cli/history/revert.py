@@ -1,0 +1,369 @@
+"""`znoded revert`: puts a subtree back as it was at a revision, or as it is in a backup."""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+
+import click
+from kazoo.handlers.threading import KazooTimeoutError
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
+from znoded.cli.connection.admin_discovery import has_session
+from znoded.cli.connection.repeats import when_available
+from znoded.cli.connection.zk_client import (
+    CONNECTION_LOST,
+    Connection,
+    RequestFailed,
+    about,
+    connection_options,
+    path_argument,
+)
+from znoded.cli.history.access_rights import Rights
+from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
+from znoded.cli.history.moment import FORMS, Moment, MomentType, history_reach, revision_of
+from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, stat_of
+from znoded.cli.history.revert_text import difference_fields, print_difference, summary
+from znoded.cli.history.undo_command import present_revision, print_command, revert_command
+from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.znodes.dump import write_dump
+from znoded.cli.znodes.tree_reader import (
+    SYSTEM,
+    LiveTree,
+    PastTree,
+    TreeReader,
+    Walk,
+    Znode,
+    history_client,
+    parent_path,
+    server_path,
+)
+from znoded.platforms import require_posix
+
+#: Of the paths in one request for counters. The admin listener takes a body of 64 KiB.
+PATHS_BYTES = 60_000
+COUNTERS_ROUTE = "/znode/counters"
+ALLOW_REUSE = "--allow-sequence-reuse"
+
+
+@click.command()
+@path_argument()
+@click.option("--to", type=MomentType(), help=f"The point in the history: {FORMS}.")
+@click.option("--from-backup", "backup", metavar="FILE", help="Anything that `znoded restore` takes.")
+@click.option("--identity", "-i", metavar="KEY_FILE", help="The age key of an encrypted backup.")
+@click.option("--s3-endpoint", metavar="URL", help="The S3-compatible server. [default: Amazon's]")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
+@click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
+@click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
+@click.option(
+    "--max-sequence-steps",
+    metavar="N",
+    type=click.IntRange(0),
+    default=SEQUENCE_STEPS_MOST,
+    show_default=True,
+    help="Refuse if a sequence counter is farther behind. Each step is two writes.",
+)
+@click.option(ALLOW_REUSE, is_flag=True, help="Leave such a counter behind instead, so that its numbers repeat.")
+@json_option
+@connection_options
+@admin_address_flags
+def revert(
+    connection: Connection,
+    path: str,
+    to: Moment | None,
+    backup: str | None,
+    identity: str | None,
+    s3_endpoint: str | None,
+    yes: bool,
+    dry_run: bool,
+    skip_denied: bool,
+    max_sequence_steps: int,
+    allow_sequence_reuse: bool,
+    as_json: bool,
+    admin: str,
+    data_dir: str | None,
+) -> None:
+    """Put a subtree back as it was, from the history or from a backup. It shows the difference, and asks."""
+    if (to is None) == (backup is None):
+        raise click.UsageError("give either --to or --from-backup")
+    if backup is None and (identity or s3_endpoint):
+        raise click.UsageError("--identity and --s3-endpoint need --from-backup")
+    if as_json and not (yes or dry_run):
+        raise click.UsageError("--json needs --yes or --dry-run")
+    if f"{server_path(connection, path)}/".startswith(f"{SYSTEM}/"):
+        raise click.ClickException(f"refusing to revert {SYSTEM}: it belongs to the server")
+    history = history_client(connection, admin, data_dir)
+    connection = replace(connection, token_dir=data_dir)
+    connection.check()
+    past = partial(PastTree, connection, history, own_hash=True)
+    target: TreeReader | None = None
+    if backup is not None:
+        require_posix("znoded revert --from-backup")
+        from znoded.cli.backup.source import BackupSource
+        from znoded.cli.backup.znodes import BackupTree
+
+        target = stored = BackupTree(connection, BackupSource(backup, identity, s3_endpoint))
+        revision, name = stored.revision, stored.name
+        source = ["--from-backup", "-" if backup == "-" else stored.place]
+        source += [
+            *(["--identity", identity] if identity else []),
+            *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
+        ]
+    undo = None
+    with _lost_member(connection, has_begun=lambda: undo is not None), connection.open() as client, about(path):
+        live = LiveTree(connection, client)
+        with _before_the_first_write(history):
+            if not when_available(connection, lambda: has_session(history, client, connection.timeout_s)):
+                raise Refusal(f"{history.url} is not of the cluster at --hosts", "give --admin one of its members")
+            if target is None:
+                assert to is not None
+                revision = when_available(connection, lambda: revision_of(history, to))
+                target, name, source = past(revision), f"revision {revision}", ["--to", str(revision)]
+            then = _read(target, path)
+            present = past(present_revision(connection, client))
+            now = _read(present, path)
+            then = {**_missing_parents(target, present, path), **then} if then and not now else then
+            difference = Difference(then, now, skip_denied=skip_denied)
+            counters = _Counters(history, connection, max_sequence_steps, allow_sequence_reuse)
+            counters.plan(difference, revision, is_backup=backup is not None)
+        top = next(iter(then), path)
+        plan = Plan(difference, Rights.of(connection, client), path, next(_readable(live, parent_path(top)), None))
+        if not as_json:
+            print_difference(difference)
+            print_line(_headline(difference, plan, path, name, dry_run))
+        skipping = ["--skip-denied"] * skip_denied
+        if plan and not dry_run:
+            if not yes:
+                _ask()
+                with _before_the_first_write(history):
+                    present = past(present_revision(connection, client))
+                    _require_unchanged(now, _read_again(present, live, path))
+            undo = revert_command(connection, history.url, top, ["--to", str(present.revision), *skipping])
+            print_command(connection, "to undo this", undo)
+            again = revert_command(connection, history.url, path, [*source, *skipping, *counters.options])
+            _write(live, plan, difference, again, can_read_again=backup not in (None, "-"))
+    if as_json:
+        print_json(
+            {"path": path, "revision": revision, "dry_run": dry_run, "undo": undo, **difference_fields(difference)}
+        )
+    elif undo:
+        left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
+        print_line(f"{path} is back at {name}{left}" + ("" if is_terminal() else f"; to undo this: {undo}"))
+
+
+@contextmanager
+def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Iterator[None]:
+    try:
+        yield
+    except RequestFailed as failed:
+        message = failed.message
+        if not has_begun():
+            message = f"{message.removesuffix('; a write may have been applied')}; nothing was changed"
+        if connection.token_dir and isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
+            message += "; if this member stays down, repeat the command on another, with its --data-dir and --admin"
+        raise click.ClickException(message) from failed
+
+
+@contextmanager
+def _before_the_first_write(history: AdminClient) -> Iterator[None]:
+    try:
+        yield
+    except Refusal:
+        raise
+    except click.ClickException as error:
+        reason = error.message
+        if isinstance(error, AdminError) and error.code == "compacted":
+            reason = reason.partition("answers 410: ")[2]
+            with suppress(AdminError):
+                reason += f" ({history_reach(history)})"
+        is_too_old = "reaches back" in reason or "compacted" in reason
+        way_out = "another member may keep more, and --from-backup takes an older state" if is_too_old else ""
+        raise Refusal(reason, way_out) from error
+
+
+def _read(tree: TreeReader, root: str) -> dict[str, Znode]:
+    """All of a subtree; empty if it does not exist."""
+    found: dict[str, Znode] = {}
+    if list(tree.read([root])):
+        with count_progress("reading", None) as advance:
+            for znode, _ in Walk(tree, root, full=True, system=False):
+                found[znode.path] = znode
+                advance(1)
+    return found
+
+
+def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
+    """The member at `--admin` may have gone down during the question. The others can finish the job."""
+    try:
+        return _read(present, root)
+    except AdminError as error:
+        if error.status:
+            raise
+        return _read(live, root)
+
+
+def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
+    return (znode for znode in tree.read([path], full=True) if znode.stat)
+
+
+def _missing_parents(target: TreeReader, present: PastTree, path: str) -> dict[str, Znode]:
+    """They come back as they were, without their other children."""
+    missing: list[Znode] = []
+    while path != "/" and not list(present.read([path := parent_path(path)])):
+        if (znode := next(_readable(target, path), None)) is None:
+            raise Refusal(f"the parent {path} is missing, and this identity may not read what it was", WAY_IN)
+        missing.append(znode)
+    return {znode.path: znode for znode in reversed(missing)}
+
+
+class _Counters:
+    """Decides how far the sequence counters are advanced."""
+
+    def __init__(self, history: AdminClient, connection: Connection, steps_most: int, may_reuse: bool) -> None:
+        self._history = history
+        self._connection = connection
+        self._steps_most = steps_most
+        self._may_reuse = may_reuse
+        self.options = [] if steps_most == SEQUENCE_STEPS_MOST else ["--max-sequence-steps", str(steps_most)]
+        self.options += [ALLOW_REUSE] if may_reuse else []
+
+    def plan(self, difference: Difference, revision: int, *, is_backup: bool) -> None:
+        """A backup may be of another cluster, so for it the whole history counts."""
+        replaced = difference.replaced
+        highest, oldest = self._highest(replaced, 0 if is_backup else revision)
+        difference.keep_counters(highest, self._steps_most)
+        behind = Counter({path: wanted - reached for path, (reached, wanted) in difference.counters.items()})
+        for path, count in behind.most_common():  # the advice for the farthest is enough for all
+            if count > self._steps_most:
+                advice = f"--max-sequence-steps {count} advances it, with two writes for each step"
+                self._give_up(f"{path}: its sequence counter would be {count} behind", advice)
+                del difference.counters[path]
+        if oldest is None:
+            warn(f"{self._history.url} runs znoded 0.4: sequence numbers given out after that point may repeat")
+        elif oldest > revision and difference.created:
+            warn(f"sequence numbers given out between the backup and revision {oldest} are unknown, and may repeat")
+
+    def _highest(self, paths: Sequence[str], after: int) -> tuple[dict[str, int], int | None]:
+        """The counters of deleted znodes, and the revision since which they are known."""
+        connection, found, oldest = self._connection, dict[str, int](), 0
+        for part in _parts([server_path(connection, path) for path in paths]):
+            try:
+                body = {"paths": part, "after": after}
+                ask = partial(self._history.json, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
+                answer = when_available(connection, ask)
+            except AdminError as error:
+                if error.status == HTTPStatus.NOT_FOUND:
+                    return {}, None
+                raise
+            oldest = answer["oldest_revision"]
+            if after and oldest > after:
+                raise click.ClickException(f"the history was compacted meanwhile: {history_reach(self._history)}")
+            for key, counter in answer["counters"].items():
+                path = key.removeprefix(connection.chroot) or "/"
+                if counter is None:
+                    self._give_up(f"{path}: this identity may not read the sequence counter that it had later", WAY_IN)
+                else:
+                    found[path] = counter
+        return found, oldest
+
+    def _give_up(self, reason: str, advice: str) -> None:
+        if not self._may_reuse:
+            raise Refusal(reason, f"{advice}; {ALLOW_REUSE} lets its numbers repeat")
+        warn(f"{reason}, so its numbers may repeat")
+
+
+def _parts(paths: Sequence[str]) -> Iterator[list[str]]:
+    part: list[str] = []
+    size_bytes = 0
+    for path in paths:
+        path_bytes = len(json.dumps(path)) + 2
+        if part and size_bytes + path_bytes > PATHS_BYTES:
+            yield part
+            part, size_bytes = [], 0
+        part.append(path)
+        size_bytes += path_bytes
+    if part:
+        yield part
+
+
+def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool) -> str:
+    if not (difference.then or difference.now or difference.left):
+        return f"nothing to do: {path} exists neither now nor in {name}"
+    if not plan:
+        return f"nothing to do: {path} is as in {name}" + (", but for what is left" if difference.left else "")
+    absent = "" if difference.then else ", where it does not exist"
+    return f"{'dry run: ' if is_dry_run else ''}{path} to {name}{absent}: {summary(difference)}"
+
+
+def _ask() -> None:
+    sys.stdout.flush()
+    print("Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
+    answer = sys.stdin.buffer.readline(100) if sys.stdin else b""
+    if not (answer and sys.stdin.isatty()):  # no newline was echoed
+        print(file=sys.stderr)
+    if not answer:
+        raise Refusal("there was no answer", "--yes makes these changes without asking")
+    if answer.strip().lower() not in (b"y", b"yes"):
+        raise click.ClickException("nothing was changed")
+
+
+def _require_unchanged(shown: State, now: State) -> None:
+    """Ephemerals may come and go."""
+    first, second = (
+        {
+            (path, stat.czxid, stat.mzxid, stat.aversion)
+            for path, znode in state.items()
+            if (stat := znode.stat) and not stat.ephemeral_owner
+        }
+        for state in (shown, now)
+    )
+    if first != second:
+        path = min(first ^ second)[0]
+        raise Refusal(f"{path} was changed by another client meanwhile", "repeat the command to see the new difference")
+
+
+def _write(live: LiveTree, plan: Plan, difference: Difference, again: str, *, can_read_again: bool) -> None:
+    sys.stdout.flush()
+    writer = Writer(live, {path: stat_of(znode) for path, znode in difference.now.items()})
+    try:
+        with count_progress("reverting", len(plan)) as advance:
+            writer.run(plan, advance)
+    except (click.ClickException, KeyboardInterrupt):
+        done = writer.done
+        created, deleted = counted(done[Action.CREATE], "znode"), done[Action.DELETE]
+        values, acls = counted(done[Action.SET_VALUE], "value"), counted(done[Action.SET_ACL], "ACL")
+        warn(f"stopped after creating {created}, deleting {deleted}, and setting {values} and {acls}")
+        if plan.temporary and done:
+            count = counted(len(plan.temporary), "znode")
+            warn(f"until the rest is done, {count} may have a temporary ACL, such as {plan.temporary[0]}")
+        print_command(live.connection, "to do the rest", again)
+        if done and not can_read_again:
+            _save(difference)
+        raise
+
+
+def _save(difference: Difference) -> None:
+    """The writes so far may have pushed the old state out of the history, so that this process has the only copy."""
+    with_acl = {*difference.created, *difference.acls}
+    paths = with_acl.union(difference.values)
+    if not paths:
+        return
+    root = next(iter(difference.then))
+    try:
+        descriptor, name = tempfile.mkstemp(prefix="znoded-revert-", suffix=".json")
+        with open(descriptor, "w") as file:
+            write_dump(
+                file, root, ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
+            )
+    except OSError as error:
+        warn(f"cannot save the old values and ACLs in a temporary file: {error.strerror}")
+    else:
+        warn(f"if that is no longer possible, `znoded load --overwrite` takes the old state for {root} from {name}")

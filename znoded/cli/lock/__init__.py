@@ -1,0 +1,1 @@
+"""The subcommands `lock` and `locks`."""

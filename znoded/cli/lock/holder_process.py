@@ -1,0 +1,204 @@
+"""Splits `znoded lock` in two: the process that the caller waits for, and the holder, which has the session.
+
+As with `flock`, the first can be suspended, or exit before the command's background processes, while the lock is kept.
+It passes signals to the holder, and ends as the holder tells it to. The holder leaves the caller's process group, so
+that it can release the lock when that group is killed. Linux only.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import stat
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import NamedTuple, NoReturn
+
+import click
+
+from znoded.cli.lock import watchdog
+from znoded.cli.output import warn
+
+assert sys.platform == "linux"
+
+#: What the kernel sends to the whole foreground process group of a terminal.
+_TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
+_STDERR = 2
+
+#: Gets a signal, and whether the terminal sent it.
+OnSignal = Callable[[int, bool], None]
+
+
+class Outcome(NamedTuple):
+    """An exit status, and a line for standard error."""
+
+    status: int
+    message: str = ""
+
+
+class Caller:
+    """The holder's view of the process that the caller waits for."""
+
+    def __init__(self, channel: socket.socket, blocked: Collection[int]) -> None:
+        #: The signals that the caller has blocked, and the descriptors that it passed on.
+        self.blocked = blocked
+        self.descriptors = watchdog.inherited_descriptors()
+        #: The process group for the command. 0, without a terminal, stands for one of its own.
+        self.group = os.getpgrp() if _has_terminal() else 0
+        self._channel = channel
+        if not self.group:  # on a terminal, Ctrl-Z must suspend the wait for the lock
+            os.setpgid(0, 0)
+
+    def listen(self, on_signal: OnSignal, on_killed: Callable[[], None]) -> None:
+        """Both are called on a thread of their own."""
+
+        def work() -> None:
+            with suppress(ConnectionError):
+                while sent := self._channel.recv(2, socket.MSG_WAITALL):
+                    on_signal(sent[0], bool(sent[1]))
+            on_killed()
+
+        threading.Thread(target=work, daemon=True).start()
+
+    def step_aside(self) -> None:
+        """Once the command has what it inherits: keep no pipe of the caller's open, and work on after Ctrl-Z."""
+        os.setpgid(0, 0)
+        watchdog.let_go_of(self.descriptors)
+
+    def detach(self, status: int) -> None:
+        """Let `znoded lock` exit while the holder goes on."""
+        self._report(Outcome(status), is_detached=True)
+
+    def finish(self, outcome: Outcome) -> NoReturn:
+        """End `znoded lock` and the holder."""
+        self._report(outcome, is_detached=False)
+        os._exit(0)
+
+    def _report(self, outcome: Outcome, is_detached: bool) -> None:
+        with suppress(OSError):
+            self._channel.sendall(json.dumps([*outcome, is_detached]).encode() + b"\n")
+
+
+def run_holder(hold: Callable[[Caller], Outcome], if_killed: Outcome) -> int:
+    """Call `hold` in a child process. Returns its exit status, or dies of the signal that ended it."""
+    watchdog.reserve_standard_descriptors()
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
+    passed_on = {*watchdog.GROUP_SIGNALS, *watchdog.COMMAND_SIGNALS} - blocked
+    passed_on = {each for each in passed_on if signal.getsignal(each) != signal.SIG_IGN}
+    passed_on |= {signal.SIGWINCH, signal.SIGCONT}
+    received: set[tuple[int, bool]] = set()
+    spared = set(watchdog.descendants())  # those of a shell that became this process by `exec`
+    ours, theirs = socket.socketpair()
+
+    def pass_on(number: int, is_from_terminal: bool) -> None:
+        if number == signal.SIGCONT:  # the holder may have been stopped with this process
+            with suppress(ProcessLookupError):
+                os.kill(holder, number)
+            return
+        received.add((number, is_from_terminal))
+        with suppress(OSError):
+            ours.send(bytes((number, is_from_terminal)), socket.MSG_DONTWAIT)
+
+    def await_report() -> tuple[int, str, bool] | None:
+        """None if the holder was killed."""
+        with _signals_to(pass_on, passed_on), suppress(ConnectionError):
+            if line := reports.readline():
+                status, message, is_detached = json.loads(line)
+                return status, message, is_detached
+        return None
+
+    with ours, ours.makefile("rb") as reports, ExitStack() as stack:
+        for each in {signal.SIGCHLD} | ({signal.SIGINT} & passed_on):
+            stack.callback(signal.signal, each, signal.signal(each, signal.SIG_DFL))
+        signal.pthread_sigmask(signal.SIG_BLOCK, passed_on)
+        stack.callback(signal.pthread_sigmask, signal.SIG_SETMASK, blocked)
+        watchdog.adopt_orphans(True)
+        stack.callback(watchdog.adopt_orphans, False)
+        with theirs:
+            if not (holder := os.fork()):
+                reports.close()
+                ours.close()
+                _be_holder(hold, Caller(theirs, blocked))
+        report = await_report()
+        status, message, is_detached = report or (*if_killed, False)
+        if is_detached:
+            _go_on_in_background(lambda: (await_report() or if_killed)[1])
+        else:
+            os.waitpid(holder, 0)
+        if not report:
+            watchdog.kill_descendants(spared)
+        _tell(message)
+        for number, is_from_terminal in received:
+            # A shell goes on with its script after Ctrl-C unless its child dies of SIGINT.
+            if status == watchdog.SIGNALLED + number or (number == signal.SIGINT and is_from_terminal):
+                signal.raise_signal(number)  # delivered when the mask is restored
+    return status
+
+
+def _go_on_in_background(await_message: Callable[[], str]) -> None:
+    """A child takes this process's place, so that signals to the caller's process group still reach the job."""
+    if os.fork():
+        return
+    try:
+        mode = os.fstat(_STDERR).st_mode
+        may_keep = {_STDERR} if stat.S_ISREG(mode) or stat.S_ISCHR(mode) else set()
+        watchdog.let_go_of({*watchdog.inherited_descriptors()} - may_keep)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        _tell(await_message())
+    finally:
+        os._exit(0)
+
+
+def _tell(message: str) -> None:
+    if message:
+        with suppress(OSError):
+            warn(message)
+
+
+def _has_terminal() -> bool:
+    """There the command stays in the caller's job, so that input, Ctrl-C, Ctrl-Z and pipelines work as ever."""
+    try:
+        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
+
+
+def _be_holder(hold: Callable[[Caller], Outcome], caller: Caller) -> NoReturn:
+    try:
+        caller.finish(hold(caller))
+    except click.ClickException as error:
+        caller.finish(Outcome(error.exit_code, error.format_message()))
+    except OSError as error:
+        caller.finish(Outcome(1, error.strerror or str(error)))
+    except BaseException:  # the child must not return into its parent's code
+        caller.finish(Outcome(1, traceback.format_exc()))
+
+
+@contextmanager
+def _signals_to(receive: OnSignal, numbers: Collection[int]) -> Iterator[None]:
+    """A thread takes the signals, since a handler cannot tell who sent one. They are blocked, and include SIGWINCH."""
+    mutex, is_over = threading.Lock(), False
+
+    def work() -> None:
+        while True:
+            sent = signal.sigwaitinfo(numbers)
+            receive(sent.si_signo, sent.si_code > 0 and sent.si_signo in _TERMINAL_SIGNALS)
+            with mutex:
+                if is_over:
+                    return
+
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        with mutex:
+            is_over = True
+            signal.pthread_kill(thread.ident or 0, signal.SIGWINCH)
+        thread.join()

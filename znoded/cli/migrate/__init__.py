@@ -1,0 +1,1 @@
+"""The subcommands that migrate from ZooKeeper and back."""

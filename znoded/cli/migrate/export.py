@@ -1,0 +1,111 @@
+"""`znoded export`: writes a data directory for ZooKeeper, from a stopped member's or from a running cluster."""
+
+from __future__ import annotations
+
+from functools import partial
+from http.client import HTTPException
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client, admin_flags
+from znoded.cli.migrate.live import take_step, waive_option
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.member.offline_tree import read_stopped
+from znoded.migrate.convert import to_snapshot
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
+from znoded.tree.jumps import EPOCH_SHIFT
+from znoded.zab_raft.errors import StorageError
+
+CHUNK_BYTES = 1 << 20
+_COPY = (
+    "Copy version-2 into the dataDir of every ZooKeeper server before you start any of them. First rename the old "
+    "version-2 in dataDir and dataLogDir; leave the rest, which may hold a member's data."
+)
+_STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster go on with znoded export --live --abort"
+
+
+@click.command()
+@click.argument("out_dir", required=False)
+@click.option(
+    "--live", is_flag=True, help="Freeze a running cluster and export it; it follows ZooKeeper when that starts."
+)
+@click.option(
+    "--abort", is_flag=True, help="With --live: thaw the cluster. Only if the export has never served a client."
+)
+@waive_option
+@admin_flags
+def export(
+    out_dir: str | None,
+    live: bool,
+    abort: bool,
+    waive: tuple[str, ...],
+    admin: str,
+    auth: str | None,
+    data_dir: str | None,
+) -> None:
+    """Write OUT_DIR, a dataDir that ZooKeeper 3.8 and 3.9 start from.
+
+    Without --live, --data-dir is the directory of a stopped member. Of a cluster, stop the followers first and the
+    leader last, and export the leader's directory.
+    """
+    if abort and not live:
+        raise click.UsageError("--abort needs --live")
+    if waive and not live:
+        raise click.UsageError("--waive needs --live")
+    if abort:
+        told = take_step(admin_client(admin, auth, data_dir), "thaw", waive)
+        click.echo(
+            f"the cluster orders writes again, at zxid {told['zxid']:#x}; delete the export and every copy of it"
+        )
+    elif out_dir is None:
+        raise click.UsageError("Missing argument 'OUT_DIR'.")
+    elif live:
+        _export_live(out_dir, admin_client(admin, auth, data_dir), waive)
+    elif data_dir is None:
+        raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
+    else:
+        _export_stopped(out_dir, data_dir)
+
+
+def _export_stopped(out_dir: str, data_dir: str) -> None:
+    try:
+        check_target(out_dir)
+        with interrupted_by_sigterm():
+            tree = read_stopped(data_dir)
+            if tree.migration is not None and not tree.migration.has_whole_tree:
+                raise MigrationError("the member has not received a whole tree from ZooKeeper")
+            if why := why_not_exportable(tree):
+                raise MigrationError(why)
+            # A new epoch: other members may have given out zxids that this one has not seen.
+            zxid = (tree.zxid >> EPOCH_SHIFT) + 1 << EPOCH_SHIFT
+            path = write_export(out_dir, zxid, to_snapshot(tree, zxid))
+    except (MigrationError, StorageError, OSError) as error:
+        raise click.ClickException(f"nothing was exported: {error}") from error
+    click.echo(f"exported {len(tree.nodes)} znodes and {len(tree.sessions)} sessions at zxid {tree.zxid:#x} to {path}")
+    click.echo("\n".join([*export_report(tree), _COPY]))
+
+
+def _export_live(out_dir: str, admin: AdminClient, waive: tuple[str, ...]) -> None:
+    try:
+        check_target(out_dir)
+        check_writable(out_dir)
+    except (MigrationError, OSError) as error:
+        raise click.ClickException(f"nothing was exported: {error}") from error
+    told = take_step(admin, "freeze", waive)
+    zxid = told["zxid"]
+    try:
+        with interrupted_by_sigterm(), admin.open("GET", f"/migration/snapshot?zxid={zxid}") as response:
+            path = write_export(out_dir, zxid, iter(partial(response.read, CHUNK_BYTES), b""))
+    except (MigrationError, OSError, HTTPException, AdminError, KeyboardInterrupt) as error:
+        raise click.ClickException(f"nothing was exported: {str(error) or 'interrupted'}. {_STILL_FROZEN}") from error
+    click.echo(f"exported {told['znodes']} znodes and {told['sessions']} sessions at zxid {zxid:#x} to {path}")
+    click.echo("\n".join([*told["report"], _COPY]))
+    if told["follows"]:
+        click.echo(
+            "The cluster is frozen: writes wait. Start ZooKeeper without client ports, and the cluster follows it."
+        )
+    else:
+        click.echo(
+            "The cluster is frozen: writes wait. Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it."
+        )

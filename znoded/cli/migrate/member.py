@@ -1,0 +1,273 @@
+"""The member of this machine, as `znoded migrate run` starts it, asks it, and hands it to a supervisor.
+
+Without --start-command the member is *detached*: it has a session of its own, and holds `member.lock` while it runs.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shlex
+import signal
+import socket
+import time
+from contextlib import suppress
+from http import HTTPStatus
+from pathlib import Path
+
+from znoded.access.operator import TOKEN_BYTES, TOKEN_FILE
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
+from znoded.cli.migrate.commands import POLL_S, Options, Progress
+from znoded.cli.migrate.peers import Peers
+from znoded.cli.migrate.terminal import Terminal
+from znoded.cli.signals import was_terminated
+from znoded.jute.primitives import Reader
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place import rendezvous
+from znoded.migrate.in_place.edits import LOOPBACK
+from znoded.migrate.in_place.handover import PORTS_TAKEN
+from znoded.migrate.in_place.log_writer import ROTATE_BYTES
+from znoded.migrate.in_place.plan import Plan
+from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
+from znoded.migrate.in_place.steps import Cluster
+from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file
+from znoded.tree.migration.board import Board
+from znoded.zab_raft.storage.files import Files
+
+
+class Member:
+    """Its methods raise MigrationError, OSError or click.ClickException."""
+
+    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress) -> None:
+        self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
+        self._admin_address = f"{LOOPBACK}:{plan.ports.admin}"
+        self._log_path = work_dir.path / "member.log"
+        #: Has the --start-command that last brought the member up.
+        self._started_by = work_dir.path / "start-command"
+        #: The detached member, if this run has started it.
+        self._child: Process | None = None
+
+    # ---- looking
+
+    @property
+    def admin(self) -> AdminClient:
+        return admin_client(self._admin_address, None, self._plan.data_dir)
+
+    @property
+    def admin_options(self) -> str:
+        return f"--admin {self._admin_address} --data-dir {shlex.quote(self._plan.data_dir)}"
+
+    @property
+    def has_ports(self) -> bool:
+        return Path(self._plan.data_dir, PORTS_TAKEN).exists()
+
+    def answers(self) -> bool:
+        with socket.socket() as probe:
+            probe.settimeout(rendezvous.TIMEOUT_S)
+            return probe.connect_ex((LOOPBACK, self._plan.ports.admin)) == 0
+
+    def cluster(self) -> Cluster | None:
+        """None unless it has made a linearizable read."""
+        try:
+            fields = self.admin.json("POST", "/migration/in-place/look")["cluster"]
+        except AdminError as error:
+            if error.status in (0, HTTPStatus.SERVICE_UNAVAILABLE):
+                return None
+            raise
+        return fields and Cluster(**fields | {"board": Board.decode(Reader(bytes.fromhex(fields["board"])))})
+
+    @property
+    def _pid(self) -> int | None:
+        if self._child is not None and self._child.status() is None:
+            return self._child.pid
+        return member_pid(self._plan.data_dir, self._plan.config_path)
+
+    @property
+    def is_detached(self) -> bool:
+        return self._work_dir.path.exists() and self._work_dir.is_locked("member")
+
+    @property
+    def is_unsupervised(self) -> bool:
+        """A supervisor may have a terminal itself, so --start-command is believed."""
+        if self.is_detached:
+            return True
+        return not self._started_by.exists() and (pid := self._pid) is not None and ends_with_terminal(pid)
+
+    @property
+    def is_child(self) -> bool:
+        return self._child is not None
+
+    @property
+    def detached_text(self) -> str:
+        return (
+            f"the member runs on without a supervisor, as process {self._pid or '(unknown)'}; its log is "
+            f"{self._log_path} (two files of at most {ROTATE_BYTES // 10**6} MB)"
+        )
+
+    # ---- start and stop
+
+    def start(self) -> None:
+        token = Path(self._plan.data_dir, TOKEN_FILE)
+        if not token.exists():  # a member makes one only when its cluster has formed
+            write_file(token, f"{secrets.token_hex(TOKEN_BYTES)}\n".encode(), self._plan.owner)
+        if self.is_detached:  # an earlier run has started it, or it is stopping
+            if not self._options.until(lambda: self.answers() or not self.is_detached):
+                raise MigrationError(f"the member does not answer at {self._admin_address}")
+        elif self._options.start_command:
+            self._start_supervised(self._options.start_command)
+        else:
+            self._start_detached()
+
+    def forget_ports(self) -> None:
+        """For a member that does not run: it will start without the client ports."""
+        Path(self._plan.data_dir, PORTS_TAKEN).unlink(missing_ok=True)
+        Files().sync_directory(self._plan.data_dir)
+
+    def _start_detached(self) -> None:
+        if (lock := self._work_dir.lock("member")) is not None:
+            with lock:
+                self._child = Process.of_member(self._log_path, self._plan.config_path, self._plan.owner, lock)
+            self._await_start("the member", self._child)
+            self._started_by.unlink(missing_ok=True)
+
+    def _start_supervised(self, command: str) -> Process:
+        write_file(self._started_by, os.fsencode(command))  # first: the command outlives a run that is killed
+        process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path)
+        try:
+            self._await_start("--start-command", process)
+        except MigrationError as error:
+            self._started_by.unlink()
+            raise MigrationError(f"{error}\nThe supervisor {self._plan.supervisor_needs}") from error
+        return process
+
+    def _await_start(self, name: str, process: Process) -> None:
+        is_in_time = self._options.until(lambda: self.answers() or process.status())
+        if self.answers():
+            return
+        if is_in_time:
+            raise MigrationError(f"{name} failed with status {process.status()}:{process.output()}")
+        process.end(signal.SIGKILL)
+        raise MigrationError(
+            f"no member answers at {self._admin_address} {self._options.after_timeout} of {name}{process.output()}"
+        )
+
+    def stop_detached(self) -> None:
+        if self.is_detached:
+            self._options.until(lambda: self._pid or not self.is_detached)  # it may be starting or stopping
+        if self.is_detached:
+            self._stop(self._visible_pid())
+
+    def stop_if_unneeded(self) -> None:
+        """A detached member, until the machines have agreed to restart ZooKeeper."""
+        if not (self._work_dir.has(Mark.AGREED) or self.has_ports):
+            self.stop_detached()
+
+    def _visible_pid(self) -> int:
+        if (pid := self._pid) is None:
+            raise MigrationError("the member's process is not visible from here; stop it, and repeat the command")
+        return pid
+
+    def _stop(self, pid: int) -> None:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+        if not self._options.until(lambda: not (arguments_of(pid) or self.is_detached)):
+            raise MigrationError(f"the member, process {pid}, has not stopped {self._options.after_timeout}")
+
+    def wait_in_foreground(self, terminal: Terminal) -> None:
+        """For a supervisor or a container that runs this command, the command is the member: each ends the other."""
+        pid, stops = self._pid, "" if terminal.existed else "; SIGTERM stops both"
+        try:
+            self._progress.show(self.detached_text)
+            self._progress.show(
+                f"waiting until the member ends. Ctrl-C or closing the terminal leaves it running{stops}"
+            )
+            while pid and arguments_of(pid):
+                if terminal.is_lost:
+                    return
+                time.sleep(POLL_S)
+        except KeyboardInterrupt:
+            # sudo sends SIGTERM too when its terminal is closed.
+            if was_terminated() and not (terminal.existed or terminal.is_lost) and pid and self._pid == pid:
+                self._stop(pid)
+            raise
+        if self._child is not None:
+            self._options.until(lambda: self._child is None or self._child.status() is not None)
+            if status := self._child.status():
+                raise MigrationError(f"the member has ended with status {status}:{self._child.output()}")
+        elif self._work_dir.path.exists() and not self._work_dir.is_locked("run"):  # no handover, and no undo
+            raise MigrationError(f"the member has ended; see {self._log_path}")
+
+    # ---- a late --start-command
+
+    @property
+    def awaits_supervisor(self) -> bool:
+        """Also if it is not known what has started the member: only a restart proves that the supervisor runs it."""
+        is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
+        return self._options.start_command is not None and is_unproven
+
+    def check_supervisor(self) -> None:
+        """At the start of a run, so that --start-command is not passed over because a member runs already."""
+        if (command := self._options.start_command) is None:
+            return
+        self.stop_if_unneeded()  # so that the supervisor is tried before any client depends on it
+        if not self.answers() or self.awaits_supervisor:
+            return
+        if self._started_by.exists() and (earlier := os.fsdecode(self._started_by.read_bytes())) != command:
+            raise MigrationError(
+                f"the member runs already, by --start-command {shlex.quote(earlier)}. Repeat the command with that. To "
+                "change the supervisor, first stop the member at the present one, on one machine at a time"
+            )
+        self._progress.show("--start-command is not run: the member runs already, under a supervisor")
+
+    def hand_to_supervisor(self, peers: Peers) -> None:
+        """Restart it by --start-command, one machine at a time. If that fails, it is started again, detached."""
+        assert self._options.start_command is not None
+        try:
+            while rivals := peers.claim_restart():
+                self._progress.show(f"waiting for server.{rivals[0]} to hand its member to its supervisor")
+                time.sleep(POLL_S)
+            self._await_spare_voter()
+            self._progress.show("handing the member to its supervisor; its clients reconnect")
+            pid = self._visible_pid()
+            try:
+                self._stop(pid)
+                command = self._start_supervised(self._options.start_command)
+                if self.is_detached:
+                    raise MigrationError("another znoded migrate run has started the member again; end what runs that")
+                if not self._options.until(lambda: self.cluster() or not self.answers()):
+                    raise MigrationError(f"the supervisor's member has not rejoined {self._options.after_timeout}")
+                if not self.answers():
+                    raise MigrationError("the supervisor's member has ended; see the supervisor's log")
+                if command.status():
+                    raise MigrationError(f"--start-command failed with status {command.status()}:{command.output()}")
+            except (MigrationError, OSError, KeyboardInterrupt):
+                self._options.until(lambda: not arguments_of(pid))
+                self._take_back()
+                raise
+        finally:
+            peers.claims_restart = False
+
+    def _take_back(self) -> None:
+        if not (self.answers() or self._pid):  # with a large tree, the supervisor's member may still be starting
+            self._progress.show("the supervisor does not run the member: starting it again without")
+            try:
+                self._start_detached()
+            except MigrationError as error:
+                raise MigrationError(f"NO MEMBER RUNS on this machine; repeat the command. {error}") from error
+            self._options.until(self.cluster)
+
+    def _await_spare_voter(self) -> None:
+        if not self._options.until(lambda: self.cluster() and not self._missed_voters()):
+            missed = ", ".join(f"member {number}" for number in self._missed_voters()) or "its leader"
+            raise MigrationError(
+                f"--start-command was not run: a restart of this member would cost the quorum, because it does not "
+                f"reach {missed}. Repeat the command when the others run"
+            )
+
+    def _missed_voters(self) -> list[int]:
+        """Those that are down, unless there is a quorum without them and without this member."""
+        told = self.admin.json("GET", "/members")
+        voters = [each for each in told["members"] if each["role"] == "voter"]
+        others = [each for each in voters if each["number"] != told["member"]]
+        down = [each["number"] for each in others if not each["connected"]]
+        return [] if 2 * (len(others) - len(down)) > len(voters) else down

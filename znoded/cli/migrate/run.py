@@ -1,0 +1,406 @@
+"""`znoded migrate run` on one machine: looks, asks `next_step`, does that step, and looks again."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from http.client import HTTPException
+
+import click
+
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.migrate.commands import POLL_S, Commands, Options, Progress
+from znoded.cli.migrate.export import CHUNK_BYTES
+from znoded.cli.migrate.failure import failure_text, frozen_text, state_lines
+from znoded.cli.migrate.live import ask, take_step, verdict_lines
+from znoded.cli.migrate.member import Member
+from znoded.cli.migrate.peers import Peers
+from znoded.cli.migrate.text import done_lines, undone_lines
+from znoded.config.zoo_cfg.servers import server_line
+from znoded.migrate.checks import Check
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place import rendezvous
+from znoded.migrate.in_place.old_files import OldFiles
+from znoded.migrate.in_place.plan import Plan, address_of, host_of
+from znoded.migrate.in_place.probe import Probe
+from znoded.migrate.in_place.steps import (
+    MAX_FAILURES,
+    SERVING_MODES,
+    Action,
+    Cluster,
+    Listens,
+    Machine,
+    Step,
+    is_under_way,
+    is_urgent,
+    next_step,
+)
+from znoded.migrate.in_place.work_dir import Mark, WorkDir
+
+RETRY_S = 1.0
+#: Before a turn ends. Some releases lose writes if the next server stops before this one has synced its log.
+SETTLE_S = 1.0
+#: These fail while a member starts or the link is renewed.
+_PASSING_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
+#: These fail until the ports are handed over. Any other check of the cutover has to pass before the first restart.
+_PENDING_CHECKS = {Check.SESSIONS.label, Check.PORTS_CLOSED.label}
+
+
+class Run:
+    """Its methods raise MigrationError, ConfigError, TlsFilesError, OSError or click.ClickException."""
+
+    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options) -> None:
+        self._plan, self._work_dir, self._options = plan, work_dir, options
+        self._files, self._probe, self._progress = OldFiles(plan, work_dir), Probe(plan), Progress()
+        self._peers = Peers(plan, work_dir.read_offers())
+        self._commands = Commands(plan.config_path, work_dir, options, self._progress)
+        self.member = Member(plan, work_dir, options, self._progress)
+        self._has_verified = self._is_confirmed = self._has_given_up = self._has_seen_freeze = False
+        self._errors: list[Exception] = []
+        #: What the last look showed.
+        self._machine: Machine | None = None
+        self._cluster: Cluster | None = None
+        self._cluster_seen_s = time.monotonic()
+        #: The present step, and since when it has been urgent.
+        self._urgent_text, self._urgent_since_s = "", 0.0
+        #: The last step, and whether it has to be tried again.
+        self._last_step: Step | None = None
+        self._will_retry = False
+
+    # ---- the whole
+
+    def drive(self) -> None:
+        """Return when this machine is migrated, or undone."""
+        plan = self._plan
+        if not self._options.is_undo and not self._files.is_original:  # the others still have their members
+            self._work_dir.erase(Mark.UNDO)
+        with rendezvous.answering(plan.interface, plan.ports.rendezvous, self._answer):
+            if not self._peers.offers and not self._options.is_undo:
+                self._meet()
+            try:
+                if not self._options.is_undo:
+                    self.member.check_supervisor()
+                self._take_steps()
+            except (MigrationError, click.ClickException):
+                self._let_others_verify()
+                raise
+            except KeyboardInterrupt:
+                if self._cluster and self._cluster.phase == "frozen":
+                    click.echo(frozen_text(self._cluster, self.member.admin_options), err=True)
+                raise
+
+    def _take_steps(self) -> None:
+        """After a failure, `next_step` restores service."""
+        goes_on = True
+        while goes_on:
+            self._check_not_undone()
+            try:
+                goes_on = self._step()
+            except (MigrationError, OSError, click.ClickException) as error:
+                self._errors.append(error)
+                goes_on, self._urgent_text = len(self._errors) <= MAX_FAILURES, ""
+                if goes_on and self._work_dir.has(Mark.AGREED):
+                    self._progress.show(f"failed: {failure_text([error]).splitlines()[0]}")
+        if self._errors:
+            raise MigrationError("\n".join([failure_text(self._errors), *self._state_lines()])) from self._errors[0]
+
+    def _state_lines(self) -> list[str]:
+        if self._machine is None or not self._machine.has_agreed:
+            return []
+        with suppress(MigrationError, OSError, click.ClickException):
+            self._machine, self._cluster = self._look()
+        return list(state_lines(self._machine, self._cluster, self._options.is_undo, self.member.admin_options))
+
+    @property
+    def is_needed_as_member(self) -> bool:
+        """Whether clients depend on a member that would end with this process, if that is a container's."""
+        if self._options.start_command or not self.member.is_detached:
+            return False
+        # A step fails at one machine at a time, which a quorum of three bears. Giving up happens at all of them.
+        is_stuck = self._work_dir.has(Mark.AGREED) and (self._has_given_up or self._plan.voters < 3)
+        return self.member.has_ports or is_stuck
+
+    # ---- the other machines
+
+    def _answer(self) -> rendezvous.Answer:
+        return rendezvous.Answer(self._plan.offer, self._zookeeper()[1], self._has_verified, self._peers.claims_restart)
+
+    def _meet(self) -> None:
+        plan, offers = self._plan, {self._plan.server: self._plan.offer}
+        while missing := [server for server in plan.servers if server not in offers]:
+            self._check_not_undone()
+            offers |= {server: answer.offer for server in missing if (answer := self._peers.ask(server))}
+            if missing := [server for server in missing if server not in offers]:
+                self._progress.show(
+                    f"waiting for the command at {', '.join(f'server.{server}' for server in missing)}",
+                    lambda: ["every machine needs the same server lines and --first-port, and the plan's ports open"],
+                )
+                time.sleep(POLL_S)
+        self._work_dir.write_member(plan, offers)
+        self._peers.offers = offers
+        self._progress.show(f"wrote {plan.config_path}")
+
+    def _let_others_verify(self) -> None:
+        """They need this member for their own verdicts."""
+        deadline_s = time.monotonic() + self._options.timeout_s
+        while self.member.is_detached and self._has_verified and not self._is_confirmed:
+            answers = filter(None, map(self._peers.ask, self._peers.others))
+            if all(answer.has_verified for answer in answers) or time.monotonic() > deadline_s:
+                return
+            time.sleep(POLL_S)
+
+    # ---- looking
+
+    def _zookeeper(self) -> tuple[Listens, str]:
+        return self._probe.own(self.member.has_ports and self.member.answers())
+
+    def _look(self) -> tuple[Machine, Cluster | None]:
+        has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.answers()
+        cluster = self.member.cluster() if member_runs else None
+        self._has_seen_freeze |= is_under_way(cluster)
+        self._cluster_seen_s = time.monotonic() if cluster else self._cluster_seen_s
+        zookeeper, mode = self._zookeeper()
+        modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
+        # A machine that is off makes this slow, so not while writes wait.
+        if (
+            cluster
+            and cluster.phase != "frozen"
+            and cluster.board.turn in (None, self._plan.server)
+            and has(Mark.AGREED)
+        ):
+            is_needed = cluster.phase == "following" or self._options.is_undo
+            answers = {server: self._peers.ask(server) for server in self._peers.others if is_needed}
+            modes |= {server: answer.mode for server, answer in answers.items() if answer}
+            unattended = [server for server, answer in answers.items() if not answer]
+            if self._options.is_undo and cluster.phase == "following":  # one that was never moved may have left
+                modes |= {server: self._public_mode(server) for server in unattended}
+        machine = Machine(
+            self._plan.server,
+            modes,
+            zookeeper,
+            member_runs,
+            self.member.has_ports,
+            self._is_confirmed,
+            has_agreed=has(Mark.AGREED),
+            may_leave=has(Mark.MAY_LEAVE),
+            is_edited=self._files.is_edited,
+            is_original=self._files.is_original,
+            is_disabled=self._files.is_disabled,
+            is_enabled=self._files.is_enabled,
+            has_data=bool(self._files.data_files),
+            first_zxid=self._files.first_zxid,
+            last_zxid=self._files.last_zxid,
+            is_all_public=self._options.is_undo and cluster is None and self._is_all_public(),
+            has_lost_cluster=time.monotonic() > self._cluster_seen_s + self._options.timeout_s,
+            unattended=unattended,
+            observers=[int(number) for number, line in self._plan.offer.lines.items() if server_line(line).observer],
+            has_seen_freeze=self._has_seen_freeze,
+            failures=len(self._errors),
+        )
+        return machine, cluster
+
+    def _is_all_public(self) -> bool:
+        return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
+
+    def _public_mode(self, server: int) -> str:
+        """What ZooKeeper answers at its client address. Empty unless every server has an address of its own."""
+        offers = self._peers.offers
+        places = {each: offer.plain or offer.secure for each, offer in offers.items()}
+        addresses = {each: address_of(place, host_of(each, offers)) for each, place in places.items() if place}
+        return self._probe.at(addresses[server]) if len(set(addresses.values())) == len(offers) else ""
+
+    def _blockers(self) -> list[str]:
+        try:
+            return [str(line) for line in ask(self.member.admin, "GET")["failed_checks"].get(Check.LINK.label, [])]
+        except click.ClickException as error:
+            return [error.message]
+
+    def _check_not_undone(self) -> None:
+        if self._work_dir.has(Mark.UNDO) and not self._options.is_undo:
+            self._has_given_up = True
+            raise MigrationError("the migration is being undone on this machine; the command with --undo finishes that")
+
+    # ---- steps
+
+    def _step(self) -> bool:
+        """False after the last one."""
+        self._commands.lock().close()  # what a killed run has started may still be at work
+        machine, cluster = self._machine, self._cluster = self._look()
+        step = next_step(machine, cluster, self._options.is_undo)
+        if step.action is Action.GIVE_UP:
+            if not self._errors:
+                self._give_up(step, cluster)
+            return False
+        self._check_in_time(step, is_urgent(machine, cluster))
+        if step.action is Action.DONE and self.member.awaits_supervisor:
+            self.member.hand_to_supervisor(self._peers)
+        if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
+            self._has_verified = self._is_confirmed = True
+        if not (self._will_retry and step == self._last_step):  # so that the refusal is repeated, with its advice
+            self._progress.show(step.text, self._blockers if machine.member_runs else list)
+        self._last_step, self._will_retry = step, False
+        work_dir, files = self._work_dir, self._files
+        effects: dict[Action, Callable[[], object]] = {
+            Action.WAIT: partial(time.sleep, POLL_S),
+            Action.START_MEMBER: self.member.start,
+            Action.CONFIRM: self._confirm,
+            Action.RECORD_AGREED: partial(work_dir.record, Mark.AGREED),
+            Action.RECORD_MAY_LEAVE: partial(work_dir.record, Mark.MAY_LEAVE),
+            Action.SET_BOARD: partial(self._set_board, step, cluster),
+            Action.EDIT_FILES: files.edit,
+            Action.RESTORE_FILES: files.restore,
+            Action.ENABLE_ZOOKEEPER: files.enable,
+            Action.RESTART_ZOOKEEPER: partial(self._restart_zookeeper, machine.is_edited),
+            Action.STOP_ZOOKEEPER: partial(self._stop_zookeeper, machine.zookeeper is not Listens.NOWHERE),
+            Action.TAKE_PORTS: partial(self._tell_member, "take-ports"),
+            Action.RELEASE_PORTS: partial(self._tell_member, "release-ports"),
+            Action.FORGET_PORTS: self.member.forget_ports,
+            Action.CUT_OVER: self._cut_over,
+            Action.SET_DATA_ASIDE: files.set_data_aside,
+            Action.FREEZE: partial(self._change_phase, "freeze"),
+            Action.EXPORT: partial(self._export, cluster),
+            Action.THAW: partial(self._change_phase, "thaw"),
+            Action.DONE: partial(self._report_done, cluster),
+            Action.LEAVE: self._leave,
+        }
+        effects[step.action]()
+        return step.action not in (Action.DONE, Action.LEAVE)
+
+    def _give_up(self, step: Step, cluster: Cluster | None) -> None:
+        if self._options.is_undo and cluster and not cluster.board.is_undoing:
+            self._work_dir.erase(Mark.UNDO)
+        self._has_given_up = True
+        self._errors.append(MigrationError(step.text))
+
+    def _check_in_time(self, step: Step, has_deadline: bool) -> None:
+        if not has_deadline or step.text != self._urgent_text:
+            self._urgent_text, self._urgent_since_s = step.text if has_deadline else "", time.monotonic()
+        elif time.monotonic() > self._urgent_since_s + self._options.timeout_s:
+            raise MigrationError(f"{step.text}: not done {self._options.after_timeout}")
+
+    def _confirm(self) -> None:
+        if self._verify() and not self._options.is_confirmed:
+            click.echo("The cluster follows ZooKeeper and rehearses its writes until you answer.")
+            if not click.confirm("Restart the ZooKeeper servers one by one, and hand their clients to znoded?"):
+                raise MigrationError(
+                    "ZooKeeper was not changed. Repeat the command to go on, or add --undo to clean up"
+                )
+            self._is_confirmed = self._verify()
+        else:
+            self._is_confirmed = self._has_verified
+
+    def _verify(self) -> bool:
+        """False if there is no verdict yet."""
+        self._files.check_unchanged()
+        self._has_verified = False
+        try:
+            verdict = ask(self.member.admin, "GET", "verify", waive=self._options.waive)
+            blocking = ask(self.member.admin, "GET", waive=self._options.waive)["failed_checks"]
+        except click.ClickException as error:
+            return self._retry_later(error.message)
+        if self._zookeeper()[1] not in SERVING_MODES:
+            return self._retry_later("ZooKeeper on this machine has left the quorum, and may not have been compared")
+        failed = {name: texts for name, texts in blocking.items() if name not in _PENDING_CHECKS}
+        failed |= verdict["failed_checks"]
+        verdict |= {"failed_checks": failed, "problems": [text for texts in failed.values() for text in texts]}
+        if failed and failed.keys() <= _PASSING_CHECKS:
+            return self._retry_later("; ".join(verdict["problems"]))
+        self._has_verified = True
+        click.echo("\n".join(f"  {line}" for line in verdict_lines(verdict)))
+        if failed:
+            raise MigrationError(
+                "verification failed, and ZooKeeper was not changed. Remove the causes, or pass a check with --waive "
+                "NAME on every machine, and repeat the command. At its start the member reads "
+                f"{self._plan.config_path}"
+            )
+        return True
+
+    def _retry_later(self, why: str, *advice: str) -> bool:
+        self._progress.show(f"not yet: {why}", lambda: list(advice))
+        self._will_retry = True
+        time.sleep(RETRY_S)
+        return False
+
+    def _set_board(self, step: Step, cluster: Cluster | None) -> None:
+        assert step.board is not None
+        if cluster and cluster.board.turn is not None and step.board.turn is None:
+            time.sleep(SETTLE_S)
+        try:
+            self.member.admin.json("POST", f"/migration/in-place/board?board={step.board.encode().hex()}")
+        except AdminError as error:
+            self._retry_later(error.message)
+
+    def _tell_member(self, route: str) -> None:
+        try:
+            ask(self.member.admin, "POST", f"in-place/{route}")
+        except AdminError as error:  # not a refusal
+            self._retry_later(error.message)
+
+    def _cut_over(self) -> None:
+        try:
+            answer = take_step(self.member.admin, "cutover", self._options.waive)
+        except click.ClickException as error:
+            if (cluster := self.member.cluster()) is None or cluster.phase == "following":
+                by_hand = f"znoded migrate cutover --waive NAME {self.member.admin_options}"
+                self._retry_later(error.message, f"to pass a check, leave this running and run: {by_hand}")
+        else:
+            self._progress.show(f"cut over at zxid {answer['zxid']:#x}; the switch took {answer['took_ms']} ms")
+
+    def _change_phase(self, step: str) -> None:
+        try:
+            answer = take_step(self.member.admin, step, self._options.waive)
+        except click.ClickException as error:
+            self._retry_later(error.message, "to pass a check, end the command and add --waive NAME, on every machine")
+        else:
+            for line in answer.get("report", ()):
+                click.echo(f"  {line}")
+
+    def _export(self, cluster: Cluster | None) -> None:
+        assert cluster is not None
+        try:
+            with self.member.admin.open("GET", f"/migration/snapshot?zxid={cluster.zxid}") as response:
+                self._files.import_export(cluster.zxid, iter(partial(response.read, CHUNK_BYTES), b""))
+        except (click.ClickException, HTTPException, ConnectionError, TimeoutError) as error:
+            self._retry_later(str(error))
+        except (OSError, MigrationError) as error:
+            raise MigrationError(f"the export failed: {error}") from error
+
+    def _report_done(self, cluster: Cluster | None) -> None:
+        assert cluster is not None
+        click.echo("\n".join(done_lines(self._plan, self.member, self._commands.unused, cluster.phase == "none")))
+
+    def _leave(self) -> None:
+        if self._peers.offers and self.member.answers():
+            self._tell_member("stop")
+            if not self._options.until(lambda: not self.member.answers()):
+                raise MigrationError(
+                    f"the member still runs {self._options.after_timeout}; stop it, and repeat the command"
+                )
+        self.member.stop_detached()
+        target = self._work_dir.put_away(self._plan)
+        self._progress.show("undone: ZooKeeper has its files and ports on this machine")
+        click.echo("\n".join(undone_lines(self._plan, self._work_dir.path, target)))
+
+    # ---- the operator's commands
+
+    def _restart_zookeeper(self, is_edited: bool) -> None:
+        wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
+        output = self._commands.run("--restart-command", self._options.restart_command)
+        if not self._options.until(lambda: self._zookeeper()[0] is wanted):
+            address = self._probe.private if wanted is Listens.PRIVATE else self._probe.public
+            if is_edited and not self._files.is_edited:
+                output = f". Its configuration was replaced meanwhile: stop what does that{output}"
+            raise MigrationError(
+                f"ZooKeeper does not listen at {address} {self._options.after_timeout} of --restart-command, which "
+                f"has to start it from {self._plan.zoo_cfg}; see ZooKeeper's log{output}"
+            )
+
+    def _stop_zookeeper(self, is_running: bool) -> None:
+        """A stop command may fail if there is nothing to stop. It is run anyway: ZooKeeper may be starting."""
+        self._files.fence()
+        output = self._commands.run("--stop-command", self._options.stop_command, may_fail=not is_running)
+        if not self._options.until(lambda: self._zookeeper()[0] is Listens.NOWHERE):
+            raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
+        self._files.disable()

@@ -1,0 +1,1 @@
+"""The subcommands that configure and run a server."""

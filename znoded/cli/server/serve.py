@@ -1,0 +1,99 @@
+"""`znoded serve` and `znoded proxy`: run a server in the foreground."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from znoded.config import Config
+from znoded.config.options import MEMBER_OPTIONS, PROXY_OPTIONS, ServerOption
+from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
+
+if TYPE_CHECKING:
+    from twisted.application.service import MultiService
+
+    from znoded.service import Options
+
+#: Where clients connect if there is no configuration. The twistd plugins listen on every interface instead.
+LOOPBACK_CLIENT = "127.0.0.1:2181"
+#: Not that of a single server, so that both can be tried in one folder.
+CLUSTER_DIRECTORY = "znoded-cluster"
+MEMBERS_MOST = 9
+
+
+def _with_options(options: Sequence[ServerOption]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    def add(command: Callable[..., Any]) -> Callable[..., Any]:
+        for option in reversed(options):
+            names = [f"--{option.name}", *([f"-{option.letter}"] if option.letter else [])]
+            click.option(*names, metavar=option.metavar, help=option.help, multiple=option.is_repeatable)(command)
+        return command
+
+    return add
+
+
+def _arguments(given: Mapping[str, Any]) -> list[str]:
+    """The options as the twistd plugins take them."""
+    if not (given["config"] or given.get("zoo_cfg") or given["client"]):
+        given = {**given, "client": LOOPBACK_CLIENT}
+    return [
+        f"--{name.replace('_', '-')}={value}"
+        for name, values in given.items()
+        for value in (values if isinstance(values, tuple) else [values])
+        if value is not None
+    ]
+
+
+def _single_server(options: Options) -> MultiService:
+    """In the directory of a local cluster it would serve an empty tree, and the cluster would not start there again."""
+    from znoded import service
+
+    directory = options.config.data_dir
+    if not is_znoded_directory(directory) and any(Path(directory).glob(MEMBER_FILES)):
+        raise click.ClickException(f"{directory} holds a local cluster: give --members, or another --data-dir")
+    return service.makeService(options)
+
+
+@click.command()
+@_with_options(MEMBER_OPTIONS)
+@click.option(
+    "--members",
+    metavar="N",
+    type=click.IntRange(1, MEMBERS_MOST),
+    help=f"Run a cluster of N processes on loopback, by default with its data in ./{CLUSTER_DIRECTORY}.",
+)
+def serve(members: int | None, **given: Any) -> None:
+    """Run a server, or a local cluster, until Ctrl-C.
+
+    Without a configuration, clients connect to 127.0.0.1:2181, the web page is on 127.0.0.1:8080, and the data is in
+    ./znoded-data. Options win over the configuration file. With --members, further members take the next ports.
+    """
+    from znoded import service
+    from znoded.daemon import foreground
+
+    options = service.Options()
+    if members is None:
+        foreground.run(options, _arguments(given), _single_server)
+        return
+    if given["zoo_cfg"]:
+        raise click.UsageError("--members cannot be used with --zoo-cfg, which describes one server")
+    from znoded.cli.server.local_cluster import run_cluster
+
+    options.parseOptions(_arguments(given))  # type: ignore[no-untyped-call]
+    is_default = given["data_dir"] is None and options.config.data_dir == Config().data_dir
+    run_cluster(members, options.config, Path(CLUSTER_DIRECTORY if is_default else options.config.data_dir).absolute())
+
+
+@click.command()
+@_with_options(PROXY_OPTIONS)
+def proxy(**given: Any) -> None:
+    """Run a proxy, which serves clients from a copy of a cluster's tree in memory.
+
+    Without a configuration, clients connect to 127.0.0.1:2181, and the web page is on 127.0.0.1:8080.
+    """
+    from znoded import proxy_service
+    from znoded.daemon import foreground
+
+    foreground.run(proxy_service.Options(), _arguments(given), proxy_service.makeService)

@@ -1,0 +1,207 @@
+"""`znoded tenant move` and `forget`: the options, the requests with their retries, and the output."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from http import HTTPStatus
+from typing import Any
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options, authorization_of
+from znoded.cli.connection.admin_tls import admin_tls_options, side_tls_options
+from znoded.cli.output import counted, json_option, print_json, print_line, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.seconds import Seconds
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
+from znoded.cli.tenants.name import name_argument
+from znoded.tree.moves.state import Phase
+
+#: Longer than a member waits for a read and then for the commit.
+ANSWER_TIMEOUT_S = 20.0
+#: These walk the whole tenant, at least the first time.
+SURVEY_TIMEOUT_S = 600.0
+RETRY_S = 0.25
+POLL_S = 0.25
+#: An abort does not need the target in order to make the tenant writable, so it waits no longer than this for it.
+ABORT_TARGET_TIMEOUT_S = 5.0
+_TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
+_UNFINISHED = "A move that has begun stays as it is: run the same command to resume it, or add --abort"
+
+
+class AdminCell:
+    """One member's admin listener. A request is repeated for `timeout_s`, since every step is safe to repeat."""
+
+    def __init__(self, client: AdminClient, flag: str, timeout_s: float) -> None:
+        self.url = client.url
+        self._client = client
+        self._flag = flag
+        self._timeout_s = timeout_s
+
+    def call(self, route: str, **fields: object) -> Any:
+        answer_timeout_s = SURVEY_TIMEOUT_S if route in ("survey", "piece") else ANSWER_TIMEOUT_S
+        deadline_s = None
+        while True:
+            try:
+                return self._client.json("POST", f"/tenant-move/{route}", fields, answer_timeout_s)
+            except AdminError as error:
+                if error.status not in _TRANSIENT:
+                    raise self._explained(error) from error
+                if deadline_s is None:
+                    deadline_s = time.monotonic() + self._timeout_s
+                    warn(f"{error.message}; retrying for {self._timeout_s:g} s")
+                if time.monotonic() >= deadline_s:
+                    raise Unreachable(error.message) from error
+            time.sleep(RETRY_S)
+
+    def _explained(self, error: AdminError) -> click.ClickException:
+        flag = self._flag
+        if error.status == HTTPStatus.CONFLICT:
+            return StepRefused(error.message)
+        if error.status == HTTPStatus.NOT_FOUND:
+            return MoveFailed(f"{self.url} cannot move tenants: {flag} must name a member of znoded 0.3 or later")
+        if error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and flag != "--admin":
+            what = "needs a login" if error.status == HTTPStatus.UNAUTHORIZED else "refuses these credentials"
+            return MoveFailed(
+                f"{self.url} {what} ({error.status}): give its superuser ({flag}-auth digest:super:PASSWORD) or that "
+                f"member's operator token ({flag}-data-dir DIRECTORY)"
+            )
+        return error
+
+
+class Report(ExitStack):
+    """Progress on standard error: a line for each step, and on a terminal a bar for the copy."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._advance: Callable[[int], None] | None = None
+        self._done = 0
+        self._awaited = ""
+
+    def say(self, text: str) -> None:
+        self.close()
+        self._advance = None
+        warn(text)
+
+    def copied(self, done: int, total: int) -> None:
+        if self._advance is None:
+            self.say(f"copying {counted(total - done, 'znode')}")
+            self._advance, self._done = self.enter_context(count_progress("znodes", total)), 0
+        self._advance(done - self._done)
+        self._done = done
+
+    def waiting(self, text: str) -> None:
+        if text != self._awaited:
+            self._awaited = text
+            self.say(text)
+        time.sleep(POLL_S)
+
+
+def _side_options(side: str, role: str) -> Callable[[Any], Any]:
+    options = (
+        click.option(f"--{side}", f"{side}_url", metavar="URL", help=f"The admin listener of a member of the {role}."),
+        click.option(
+            f"--{side}-auth",
+            metavar="digest:USER:PASSWORD",
+            envvar=f"ZNODED_{side.upper()}_AUTH",
+            show_envvar=True,
+            help="Its superuser, in place of --auth.",
+        ),
+        click.option(f"--{side}-data-dir", metavar="DIRECTORY", help="Or its data directory, for the operator token."),
+        side_tls_options(side),
+    )
+
+    def decorate(command: Any) -> Any:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+def _cell(side: str, options: dict[str, Any], timeout_s: float) -> AdminCell | None:
+    url = options[f"{side}_url"]
+    if url is None:
+        return None
+    auth = options[f"{side}_auth"] or options["auth"] or os.environ.get("ZNODED_AUTH") or None
+    client = AdminClient(url, authorization_of(auth, options[f"{side}_data_dir"]), side)
+    return AdminCell(client, f"--{side}", timeout_s)
+
+
+@click.command()
+@name_argument
+@_side_options("from", "source")
+@_side_options("to", "target")
+@click.option("--auth", metavar="digest:USER:PASSWORD", help="The superuser of both.  [env var: ZNODED_AUTH]")
+@admin_tls_options
+@click.option("--abort", is_flag=True, help="Take an unfinished move back.")
+@click.option("--force", is_flag=True, help="With --abort: the other cluster is gone for good, so do not ask it.")
+@click.option(
+    "--timeout", type=Seconds(0.1, 3600), default=30.0, show_default=True, help="Retry a failed request for so long."
+)
+@json_option
+def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **options: Any) -> int | None:
+    """Move a tenant to another cluster. Run it again to resume a move that was interrupted.
+
+    The tenant's writes are refused during the copy. Then the sessions that have ephemerals or watches in it end, and it
+    becomes writable at the target when they have timed out.
+    """
+    if force and not abort:
+        raise click.UsageError("--force needs --abort")
+    source = _cell("from", options, timeout)
+    target = _cell("to", options, min(timeout, ABORT_TARGET_TIMEOUT_S) if abort and source else timeout)
+    if source is None and not (force and target):
+        raise click.UsageError("Missing option '--from'.")
+    try:
+        with interrupted_by_sigterm(), Report() as report:
+            if abort:
+                return _abort(Aborter(name, source, target, report, force), name, target is not None, as_json)
+            if source is None or target is None:
+                raise click.UsageError("Missing option '--to'.")
+            here, there = Mover(name, source, target, report, lambda: secrets.randbelow(1 << 53) + 1).run()
+    except Unreachable as error:
+        raise MoveFailed(f"{error.message}. {_UNFINISHED}") from error
+    except KeyboardInterrupt:
+        warn(f"interrupted. {_UNFINISHED}")
+        raise
+    if as_json:
+        sides = {"from": source.url, "to": target.url}
+        print_json({"tenant": name, "result": "moved", "move": f"{here.move_id:016x}", **sides, "znodes": there.total})
+    else:
+        print_line(f"moved {name} from {source.url} to {target.url}; point its clients there")
+    return None
+
+
+def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
+    aborter.run()
+    ended = aborter.thawed or aborter.discarded
+    if as_json:
+        move_id = ended and f"{ended.move_id:016x}"
+        print_json({"tenant": name, "result": "aborted" if ended else "no_move", "move": move_id})
+    else:
+        print_line(f"aborted the move of {name}" if ended else f"{name} has no unfinished move")
+    if aborter.unreachable is not None:
+        warn(f"{aborter.unreachable.message}. A partial copy may be left there; repeat the abort to remove it")
+        return 1
+    if aborter.thawed and not has_target:
+        warn(f"a partial copy may be left at {aborter.thawed.peer_url}; repeat the abort with --to to remove it")
+    return 0
+
+
+@click.command()
+@name_argument
+@admin_options
+def forget(admin: AdminClient, name: str) -> None:
+    """Free the name of a tenant that moved away, so that its path can be used in this cluster again."""
+    cell = AdminCell(admin, "--admin", ABORT_TARGET_TIMEOUT_S)
+    placement = view_of(cell, name).placement
+    if placement.phase is not Phase.AWAY:
+        why = "its move is unfinished" if placement.is_unfinished else "its name is not blocked"
+        raise click.ClickException(f"{name} has not moved away from {admin.url}: {why}")
+    take_step(cell, "forget", name, placement)
+    print_line(f"/{name} is free again at {admin.url}; a client that still uses it there will not be refused")

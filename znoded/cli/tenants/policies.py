@@ -1,0 +1,311 @@
+"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants. `tenant_move` has the rest."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from dataclasses import replace
+from functools import wraps
+from typing import IO, Any
+
+import click
+from click.core import ParameterSource
+from kazoo import exceptions
+
+from znoded.cli.connection.admin_client import admin_address_flags, admin_client, is_admin_given
+from znoded.cli.connection.move_notices import described, is_notice
+from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, pipelined
+from znoded.cli.output import address_text, json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.tenants.move import forget, move
+from znoded.cli.tenants.name import name_argument
+from znoded.input_files import decode as decode_text
+from znoded.tree.moves.state import NOTICES, Phase
+from znoded.tree.tenants import state
+from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
+from znoded.units import SIZE_FORM, size_bytes
+
+ROOT = state.ROOT.decode()
+#: For a new tenant whose policy does not mention `max_value_bytes`.
+VALUE_CAP_BYTES = 64 * 1024
+#: Indentation and UTF-16 make a file larger than its policy.
+MAX_FILE_BYTES = 8 * POLICY_BYTES
+_BYTE_LIMITS = ("max_bytes", "max_value_bytes")
+_COLUMNS = (*SIZES, *RATES, "secrets")
+_DIGEST = re.compile(r"digest:[^:]+:[A-Za-z0-9+/]{27}=")
+_ROLE_AND_IDENTITY = (click.Choice(list(ROLES)), str)
+
+Fields = dict[str, Any]
+
+
+@click.group()
+def tenant() -> None:
+    """Manage tenants: top-level znodes with roles, quotas and rates."""
+
+
+tenant.add_command(move)
+tenant.add_command(forget)
+
+
+def _cluster_options(command: Command) -> Command:
+    """The connection options without a chroot, and the operator token. `--admin` may name its member."""
+
+    @connection_options
+    @admin_address_flags
+    @wraps(command)
+    def with_cluster(connection: Connection, admin: str, data_dir: str | None, **others: Any) -> int | None:
+        addresses = connection.addresses
+        if data_dir is not None and not connection.hosts and is_admin_given():
+            member = admin_client(admin, None, data_dir)
+            ports = member.json("GET", "/commands/conf")
+            if connection.uses_tls or ports.get("client_port", -1) <= 0:
+                raise click.ClickException("give --hosts with the member's TLS client port, and the TLS options")
+            addresses = [(member.host, ports["client_port"])]
+        elif click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE and not data_dir:
+            raise click.ClickException("--admin is used only with --data-dir; policies are reached by --hosts")
+        hosts = ",".join(address_text(*address) for address in addresses)
+        return command(connection=replace(connection, hosts=hosts, token_dir=data_dir), **others)
+
+    return with_cluster
+
+
+def _moves(connection: Connection, client: Any, only: str | None = None) -> dict[str, Fields]:
+    """The notices of the tenants that are moving or have moved away."""
+    root, found = NOTICES.decode(), {}
+    with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
+        names = [only] if only else sorted(connection.result(client.get_children_async(root)))
+        for name, request in pipelined(names, lambda name: client.get_async(f"{root}/{name}")):
+            with suppress(ValueError, TypeError):
+                notice = json.loads(connection.result(request)[0])
+                if is_notice(notice):
+                    found[name] = notice
+    return found
+
+
+def _require_here(name: str, notice: Fields | None) -> None:
+    if notice is not None and notice["phase"] != Phase.FROZEN:
+        raise click.ClickException(printable(f"{name}: {described(notice)}"))
+
+
+def _validate(name: str, text: bytes) -> Fields:
+    try:
+        parse_policy(name.encode(errors="surrogatepass"), text)
+        fields: Fields = decode(text)
+    except InvalidPolicy as error:
+        raise click.ClickException(str(error)) from None
+    return fields
+
+
+@tenant.command("list")
+@_cluster_options
+@json_option
+def list_(connection: Connection, as_json: bool) -> None:
+    """List the tenants whose policies you may read, with their limits, and those that are moving or have moved."""
+    policies: dict[str, Fields] = {}
+    with connection.open() as client, about(ROOT):
+        try:
+            names = sorted(connection.result(client.get_children_async(ROOT)))
+        except exceptions.NoNodeError:
+            names = []
+        for name, request in pipelined(names, lambda name: client.get_async(f"{ROOT}/{name}")):
+            try:
+                policies[name] = _validate(name, connection.result(request)[0] or b"")
+            except (exceptions.NoNodeError, exceptions.NoAuthError):
+                continue
+            except click.ClickException as error:
+                warn(f"{ROOT}/{name} is ignored: {error.message}")
+        moves = _moves(connection, client)
+    shown = {name: policies.get(name, {}) for name in sorted({*policies, *moves})}
+    if as_json:
+        print_json({name: fields | ({"move": moves[name]} if name in moves else {}) for name, fields in shown.items()})
+        return
+    headings = ["TENANT", "ZNODES", "BYTES", "VALUE BYTES", "WATCHES", "READS/S", "WRITES/S", "SECRETS"]
+    rows = [[name, *map(fields.get, _COLUMNS)] for name, fields in shown.items()]
+    if moves:
+        headings.append("MOVE")
+        rows = [
+            [*row, described(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
+        ]
+    print_table(headings, rows)
+    if unreadable := len(set(names) - set(shown)):
+        warn(f"{unreadable} of {len(names)} are not shown; --auth names an admin or the superuser")
+
+
+@tenant.command()
+@name_argument
+@_cluster_options
+@json_option
+def show(connection: Connection, name: str, as_json: bool) -> None:
+    """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
+    with connection.open() as client, about(f"{ROOT}/{name}"):
+        notice = _moves(connection, client, name).get(name)
+        _require_here(name, notice)
+        if notice is not None:
+            warn(f"{name}: {described(notice)}")
+        text, _ = connection.result(client.get_async(f"{ROOT}/{name}"))
+    print_json(_validate(name, text or b""))
+
+
+def _limit_options(command: Any) -> Any:
+    helps = (
+        "Znodes, the top one included.",
+        "Bytes of all values, such as 1048576 or 1MiB.",
+        f"Bytes of one value.  [new tenant: {VALUE_CAP_BYTES}]",
+        "Watches in the whole cluster.",
+        "In the whole cluster.",
+        "In the whole cluster.",
+    )
+    for key, text in reversed(list(zip((*SIZES, *RATES), helps, strict=True))):
+        command = click.option("--" + key.replace("_", "-"), key, metavar="N|none", help=text)(command)
+    return command
+
+
+@tenant.command("set")
+@name_argument
+@click.option("--file", type=click.File("rb"), help="Replace the policy with this JSON; - is standard input.")
+@_limit_options
+@click.option("--secrets", type=click.Choice(SECRETS), help="What to do with a value that holds a key or a token.")
+@click.option("--grant", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Give a role.")
+@click.option("--revoke", type=_ROLE_AND_IDENTITY, multiple=True, metavar="ROLE IDENTITY", help="Take a role away.")
+@click.option("--prefix", metavar="PATH", help="Grant and revoke at this path and below it.")
+@_cluster_options
+@json_option
+def set_(
+    connection: Connection,
+    name: str,
+    file: IO[bytes] | None,
+    grant: tuple[tuple[str, str], ...],
+    revoke: tuple[tuple[str, str], ...],
+    prefix: str | None,
+    as_json: bool,
+    **limits: str | None,
+) -> None:
+    """Create a tenant or change its policy, and print the policy. What no option names stays as it is.
+
+    ROLE is reader, writer or admin. IDENTITY is digest:USER:HASH, sasl:NAME, x509:SUBJECT, ip:ADDRESS[/BITS] or
+    world:anyone. A tenant's admin may change roles; everything else needs the superuser or --data-dir.
+    """
+    if prefix is not None and not (grant or revoke):
+        raise click.UsageError("--prefix needs --grant or --revoke")
+    given = None if file is None else _read_policy(name, file)
+    path = f"{ROOT}/{name}"
+    with connection.open() as client, about(path):
+        _require_here(name, _moves(connection, client, name).get(name))
+        _require_support(connection, client)
+        try:
+            text, stat = connection.result(client.get_async(path))
+        except exceptions.NoNodeError:
+            text, stat = b"", None
+        fields = _validate(name, text or b"") if given is None else given
+        fields.setdefault("max_value_bytes", VALUE_CAP_BYTES if stat is None else _value_cap(name, text or b""))
+        fields |= {key: _value(key, text) for key, text in limits.items() if text is not None}
+        _change_roles(fields, prefix, grant, revoke)
+        fields = {key: value for key, value in fields.items() if value is not None}
+        text = json.dumps(fields).encode()
+        _validate(name, text)
+        if stat is None:
+            _create(connection, client, name, text, fields.get("max_znodes") != 0)
+        else:
+            connection.result(client.set_async(path, text, stat.version))
+    print_json(fields)
+
+
+def _value_cap(name: str, policy: bytes) -> object:
+    with suppress(click.ClickException):  # --file may replace a policy that is not valid
+        return _validate(name, policy).get("max_value_bytes")
+    return VALUE_CAP_BYTES
+
+
+def _read_policy(name: str, file: IO[bytes]) -> Fields:
+    content, place = file.read(MAX_FILE_BYTES + 1), printable(str(getattr(file, "name", "-")))
+    if len(content) > MAX_FILE_BYTES:
+        raise click.ClickException(f"{place}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
+    try:
+        text = decode_text(content).strip()
+        if not text:  # as when the command before it in a pipe has failed
+            raise ValueError("it is empty; a policy without roles and limits is written {}")
+        return _validate(name, json.dumps(_with_plain_sizes(decode(text.encode()))).encode())
+    except (ValueError, InvalidPolicy, click.ClickException) as error:
+        raise click.ClickException(printable(f"{place}: {error}")) from None
+
+
+def _require_support(connection: Connection, client: Any) -> None:
+    """Ask with a transaction that always fails: at its first operation where there are tenants, else at its second."""
+    probe = client.transaction()
+    probe.create(f"{ROOT}/zookeeper" if connection.result(client.exists_async(ROOT)) else ROOT, ephemeral=True)
+    probe.check("/zookeeper", -2)
+    if isinstance(connection.result(probe.commit_async())[0], exceptions.RolledBackError):
+        raise click.ClickException(
+            "this cluster would not enforce a policy: tenants need znoded 0.2 on every member, and no live migration "
+            "that still follows ZooKeeper"
+        )
+
+
+def _value(key: str, text: str) -> object:
+    if key == "secrets":
+        return text
+    if key in _BYTE_LIMITS and (size := size_bytes(text)) is not None:
+        return size
+    try:
+        return None if text.lower() == "none" else json.loads(text)
+    except ValueError:
+        expected = "expected a number or none" + (f", or {SIZE_FORM}" if key in _BYTE_LIMITS else "")
+        raise click.BadParameter(expected, param_hint="--" + key.replace("_", "-")) from None
+
+
+def _with_plain_sizes(policy: Any) -> Any:
+    """A file may give a size with a unit. The stored policy has numbers, which every release reads."""
+    if isinstance(policy, dict):
+        sizes = {key: size_bytes(text) for key in _BYTE_LIMITS if isinstance(text := policy.get(key), str)}
+        return policy | {key: size for key, size in sizes.items() if size is not None}
+    return policy
+
+
+def _change_roles(
+    fields: Fields, prefix: str | None, grant: tuple[tuple[str, str], ...], revoke: tuple[tuple[str, str], ...]
+) -> None:
+    """A role whose last identity is revoked stays as an empty list: without any role the path would be open."""
+    if not (grant or revoke):
+        return
+    holder = fields if prefix is None else _part(_part(fields, "prefixes"), prefix.rstrip("/"))
+    roles = _part(holder, "roles")
+    for role, identity in revoke:
+        if identity not in (roles.get(role) or ()):
+            raise click.ClickException(f"--revoke: this identity is not a {role} of {prefix or 'the tenant'}")
+        roles[role] = [each for each in roles[role] if each != identity]
+    for role, identity in grant:
+        if identity.startswith("digest:") and not _DIGEST.fullmatch(identity):
+            raise click.ClickException(
+                "--grant: expected digest:USER:HASH, not a password; "
+                "the hash is: printf USER:PASSWORD | openssl sha1 -binary | base64"
+            )
+        roles[role] = list(dict.fromkeys([*(roles.get(role) or ()), identity]))
+
+
+def _part(fields: Fields, key: str) -> Fields:
+    part: Fields = fields.get(key) or {}
+    fields[key] = part
+    return part
+
+
+def _create(connection: Connection, client: Any, name: str, text: bytes, with_top: bool) -> None:
+    """The policy and the top znode come together, so that the znode is never open."""
+    connection.result(client.ensure_path_async(ROOT))
+    transaction = client.transaction()
+    transaction.create(f"{ROOT}/{name}", text)
+    if with_top and not connection.result(client.exists_async(f"/{name}")):
+        transaction.create(f"/{name}")
+    for result in connection.result(transaction.commit_async()):
+        if isinstance(result, Exception) and not isinstance(result, exceptions.RolledBackError):
+            raise result
+
+
+@tenant.command()
+@name_argument
+@_cluster_options
+def remove(connection: Connection, name: str) -> None:
+    """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
+    with connection.open() as client, about(f"{ROOT}/{name}"):
+        _require_here(name, _moves(connection, client, name).get(name))
+        connection.result(client.delete_async(f"{ROOT}/{name}"))
+    print_line(f"removed the policy of {name}; the znodes in /{name} stay, and only their ACLs protect them")

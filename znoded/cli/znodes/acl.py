@@ -1,0 +1,59 @@
+"""`znoded acl`: shows or replaces the ACL of a znode."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+
+from znoded.cli.connection.zk_client import path_argument
+from znoded.cli.output import json_option, print_json, print_table
+from znoded.cli.znodes.acl_text import entry_text, parse_arguments
+from znoded.cli.znodes.tree_reader import LiveTree, TreeReader, Walk, read_one, reader_options
+from znoded.cli.znodes.writing import write_each
+
+
+@click.command()
+@path_argument()
+@click.argument("entries", metavar="[SCHEME:ID:PERMISSIONS]...", nargs=-1)
+@click.option("-r", "--recursive", is_flag=True, help="The whole subtree.")
+@click.option("--version", type=click.IntRange(0, 2**31 - 1), help="Set it only if the znode's aversion is this.")
+@json_option
+@reader_options
+def acl(
+    tree: TreeReader, path: str, entries: Sequence[str], recursive: bool, version: int | None, as_json: bool
+) -> int:
+    """Show the ACL of a znode, or replace it by the given entries, such as world:anyone:r auth::cdrwa."""
+    if version is not None and (recursive or not entries):
+        raise click.ClickException("--version needs new entries, and cannot be used with --recursive")
+    if not entries:
+        return _show(tree, path, recursive, as_json)
+    if not isinstance(tree, LiveTree):
+        raise click.ClickException("--at only reads: the past cannot be changed")
+    new = parse_arguments(entries)
+    walk = Walk(tree, path, system=False)
+    paths = [znode.path for znode, _ in walk] if recursive else [path]
+    expected = -1 if version is None else version
+    done = write_each(
+        tree,
+        "setting ACLs",
+        paths[::-1],
+        lambda each: tree.client.set_acls_async(each, new, expected),
+        may_repeat=recursive,
+    )
+    if as_json:
+        print_json({"changed": done})
+    return walk.report() or int(done < len(paths))
+
+
+def _show(tree: TreeReader, path: str, recursive: bool, as_json: bool) -> int:
+    walk = Walk(tree, path, full=True)
+    znodes = (znode for znode, _ in walk) if recursive else [read_one(tree, path, full=True)[0]]
+    acls = {znode.path: [entry_text(entry) for entry in znode.acl] for znode in znodes if znode.stat}
+    if as_json:
+        print_json(acls if recursive else acls[path])
+    elif recursive:
+        print_table(("PATH", "ENTRY"), ((each, entry) for each, entries in acls.items() for entry in entries))
+    else:
+        print_table((), ([entry] for entry in acls[path]))
+    return walk.report()

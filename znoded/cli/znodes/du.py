@@ -1,0 +1,182 @@
+"""`znoded du`: the sizes of a subtree. A server sums them up if it can; otherwise the command walks the tree."""
+
+from __future__ import annotations
+
+import http.client
+import json
+from dataclasses import dataclass, replace
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from znoded.cli.connection.admin_client import (
+    ANSWER_BYTES_MOST,
+    AdminClient,
+    AdminError,
+    admin_address_flags,
+    admin_client,
+    is_admin_given,
+)
+from znoded.cli.connection.admin_discovery import has_session, named_listener
+from znoded.cli.connection.zk_client import Connection, RequestFailed, about, connection_options, failure, path_argument
+from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
+from znoded.cli.output import Coloured, counted, is_terminal, json_option, print_json, print_table, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, history_client, server_path
+from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
+
+#: The answer of `Sizes.report`.
+Report = dict[str, Any]
+
+TERMINAL_ROWS = 40
+_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
+
+
+@dataclass(frozen=True)
+class Query:
+    """What to measure."""
+
+    path: str
+    depth: int
+    limit: int
+    order: str
+
+
+@click.command()
+@path_argument("/")
+@click.option("-d", "--depth", type=click.IntRange(0, DEPTH_MOST), default=1, show_default=True, help="Levels to list.")
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1, ROWS_MOST),
+    help=f"List only so many.  [default: {TERMINAL_ROWS} on a terminal, else {ROWS_MOST}]",
+)
+@click.option("--sort", "order", type=click.Choice(ORDERS), default=ORDERS[0], show_default=True, help="Largest first.")
+@click.option("--at", type=MomentType(), help=f"Read the past, through --admin: {FORMS}.")
+@json_option
+@admin_address_flags
+@connection_options
+def du(
+    connection: Connection,
+    admin: str,
+    data_dir: str | None,
+    path: str,
+    depth: int,
+    count: int | None,
+    order: str,
+    at: Moment | None,
+    as_json: bool,
+) -> int:
+    """Show znodes, bytes and ephemerals per child, largest first."""
+    query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else ROWS_MOST), order)
+    if at is None:
+        report = _present(connection, admin, data_dir, query)
+    else:
+        history = history_client(connection, admin, data_dir)
+        report = _walked(PastTree(connection, history, revision_of(history, at)), query)
+    if as_json:
+        print_json(report)
+    else:
+        _print(report)
+    for denied in report["denied"]:
+        warn(failure(denied, NoAuthError()).message)
+    if unnamed := report["denied_count"] - len(report["denied"]):
+        warn(f"{path}: permission denied for {counted(unnamed, 'more znode')}")
+    return 1 if report["denied_count"] else 0
+
+
+def _present(connection: Connection, admin: str, data_dir: str | None, query: Query) -> Report:
+    """With `--admin` alone, the default of `--hosts` is not used: it may be another cluster's."""
+    if is_admin_given() and not connection.hosts:
+        return _from_server(connection, admin_client(admin, connection.auth, data_dir), query)
+    connection = replace(connection, token_dir=data_dir)
+    with connection.open() as client:
+        tree = LiveTree(connection, client)
+        try:
+            listener = _given_listener(tree, admin) if is_admin_given() else named_listener(connection, client)
+            report = None if listener is None else _from_server(connection, listener, query)
+        except click.ClickException as error:
+            report = None
+            if is_admin_given() and not isinstance(error, RequestFailed):
+                warn(f"counting through --hosts, since {error.message}")
+        return report if report is not None and _is_denied_too(tree, report) else _walked(tree, query)
+
+
+def _given_listener(tree: LiveTree, url: str) -> AdminClient:
+    connection = tree.connection
+    listener = admin_client(url, connection.auth, connection.token_dir)
+    if not has_session(listener, tree.client, connection.timeout_s):
+        raise AdminError(f"{listener.url} belongs to another cluster or cell")
+    return listener
+
+
+def _is_denied_too(tree: LiveTree, report: Report) -> bool:
+    """A client port may allow more than the admin listener, by the address, a certificate or `--add-auth`."""
+    denied = report["denied"]
+    return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
+
+
+def _from_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
+    root = server_path(connection, query.path)
+    parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
+    try:
+        with (
+            admin.open("GET", f"/znode/sizes?{parameters}", timeout_s=connection.timeout_s) as response,
+            count_progress("Counting znodes", None) as advance,
+        ):
+            done = 0
+            while "progress" in (line := json.loads(response.readline(ANSWER_BYTES_MOST))):
+                advance(line["progress"] - done)
+                done = line["progress"]
+            start = len(connection.chroot)
+            return {
+                **line,
+                "path": query.path,
+                "children": [{**row, "path": row["path"][start:]} for row in line["children"]],
+                "denied": [path[start:] or "/" for path in line["denied"]],
+            }
+    except AdminError as error:
+        if error.code in _REFUSALS:
+            raise failure(query.path, _REFUSALS[error.code]()) from error
+        if error.code == "no_such_route":
+            raise AdminError(f"{admin.url} is too old to count a subtree; --hosts works with any server") from error
+        raise
+    except (OSError, ValueError, KeyError, TypeError, http.client.HTTPException) as error:
+        raise AdminError(f"{admin.url} did not finish counting: the answer is cut off or malformed") from error
+
+
+def _walked(tree: TreeReader, query: Query) -> Report:
+    sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
+    above = query.path.rstrip("/").count("/")
+    with about(query.path), count_progress("Reading znodes", None) as advance:
+        for (path, stat, *_), _ in Walk(tree, query.path):
+            if stat is not None:
+                level = path.rstrip("/").count("/") - above
+                sizes.add(level, path.encode(), stat.data_length, bool(stat.ephemeral_owner))
+            elif path == query.path:
+                raise NoAuthError
+            else:
+                sizes.deny(path.encode())
+            advance(1)
+    return sizes.report()
+
+
+def _print(report: Report) -> None:
+    rows = [*report["children"], report]
+    if is_terminal():
+        cells: list[list[object]] = [
+            [f"{row['znodes']:,}", _size_text(row["bytes"]), f"{row['ephemerals']:,}", row["path"]] for row in rows
+        ]
+        cells[-1] = [Coloured(each, "bold") for each in (*cells[-1][:3], f"{report['path']}  (total)")]
+    else:
+        cells = [[row["znodes"], row["bytes"], row["ephemerals"], row["path"]] for row in rows]
+    print_table(("ZNODES", "BYTES", "EPHEMERALS", "PATH"), cells)
+    if report["omitted"]:
+        warn(f"{report['omitted']} more are in the total, but not listed; -n lists up to {ROWS_MOST}")
+
+
+def _size_text(size_bytes: int) -> str:
+    power = min(max(size_bytes.bit_length() - 1, 0) // 10, 4)
+    return f"{size_bytes / 1024**power:.1f} {'KMGT'[power - 1]}iB" if power else f"{size_bytes} B"

@@ -1,0 +1,157 @@
+"""The JSON file of `znoded dump` and `znoded load`. A file is checked completely before anything is loaded."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, BinaryIO, NamedTuple
+
+from znoded.cli.znodes.acl_text import lacks_hash, parse_entries
+from znoded.input_files import decode
+from znoded.tree.paths import check_path
+
+FORMAT = "znoded-dump"
+VERSION = 1
+SEQUENCE_MOST = (1 << 31) - 1
+MAX_FILE_BYTES = 4 << 30
+CHUNK_BYTES = 1 << 20
+_FILE_KEYS = {"format", "version", "root", "znodes"}
+_ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
+
+
+class BadDump(Exception):
+    """The file is not a valid dump."""
+
+
+class Entry(NamedTuple):
+    """One znode. `path` is below the root of the dump: empty, or with a slash in front. No `acl`: the open one."""
+
+    path: str
+    value: bytes | None = b""
+    acl: Sequence[Any] = ()
+    is_ephemeral: bool = False
+    next_sequence: int = 0
+
+
+def read_dump(file: BinaryIO, *, with_acls: bool = True) -> list[Entry]:
+    """As `parse_dump`. A file that is something else, or padded, is refused before all of it is read."""
+    try:
+        return parse_dump(b"".join(_chunks(file)), with_acls=with_acls)
+    except MemoryError:
+        pass  # leaving the handler frees the memory
+    raise BadDump("it is too large for the memory of this process; dump and load smaller subtrees")
+
+
+def _chunks(file: BinaryIO) -> Iterator[bytes]:
+    size_bytes = 0
+    while chunk := file.read(CHUNK_BYTES):
+        if not size_bytes and chunk.lstrip(b"\xef\xbb\xbf\xff\xfe\0 \t\r\n")[:1] not in (b"{", b""):
+            raise BadDump(f'not a dump: expected a JSON object with "format": "{FORMAT}"')
+        if (start := chunk.find(bytes(8))) >= 0:
+            raise BadDump(f"it has NUL bytes from byte {size_bytes + start} on: it is padded, or is not a dump")
+        size_bytes += len(chunk)
+        if size_bytes > MAX_FILE_BYTES:
+            raise BadDump(f"it is larger than {MAX_FILE_BYTES} bytes; dump and load smaller subtrees")
+        yield chunk
+
+
+def parse_dump(content: bytes, *, with_acls: bool = True) -> list[Entry]:
+    """The entries, parents first. A parent that the file leaves out gets no entry. Raises BadDump."""
+    try:
+        text = decode(content).rstrip()
+    except ValueError as error:
+        raise BadDump(str(error)) from error
+    del content
+    try:
+        document = json.loads(text, object_pairs_hook=_without_repeats)
+    except json.JSONDecodeError as error:
+        is_cut = text and (error.pos >= len(text) or error.msg.startswith("Unterminated"))
+        cause = "the file is cut short" if is_cut else error.msg
+        raise BadDump(f"not valid JSON at line {error.lineno}, column {error.colno}: {cause}") from error
+    except (ValueError, RecursionError) as error:
+        raise BadDump(f"not valid JSON: {error}") from error
+    if not isinstance(document, dict) or document.get("format") != FORMAT:
+        raise BadDump(f'not a dump: expected a JSON object with "format": "{FORMAT}"')
+    if document.get("version") != VERSION:
+        raise BadDump(
+            f'"version" is {json.dumps(document.get("version"))}; this release reads only the number {VERSION}'
+        )
+    _require_known(document, _FILE_KEYS)
+    if not isinstance(document.get("znodes"), list):
+        raise BadDump('"znodes" must be a list')
+    root = _path(document, "root").rstrip("/")
+    entries: dict[str, Entry] = {}
+    for number, fields in enumerate(document["znodes"], 1):
+        try:
+            entry = _entry(fields, root, with_acls)
+            if entries.setdefault(entry.path, entry) is not entry:
+                raise BadDump("this path is listed twice")
+        except (BadDump, ValueError) as error:
+            name = f" ({fields['path']})" if isinstance(fields, dict) and "path" in fields else ""
+            raise BadDump(f"znode {number}{name}: {error}") from error
+    for path in filter(None, entries):
+        parent = entries.get(path.rpartition("/")[0])
+        if parent is not None and parent.is_ephemeral:
+            raise BadDump(f"{root}{path} is the child of an ephemeral znode")
+    return sorted(entries.values(), key=lambda entry: entry.path.split("/"))
+
+
+def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    fields: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in fields:
+            raise BadDump(f'the key "{key}" is given twice in one object')
+        fields[key] = value
+    return fields
+
+
+def _require_known(fields: dict[str, Any], known: set[str]) -> None:
+    if unknown := fields.keys() - known:
+        raise BadDump(f'unknown key "{min(unknown)}"; the keys are {", ".join(sorted(known))}')
+
+
+def _path(fields: dict[str, Any], key: str) -> str:
+    path = fields.get(key)
+    if not isinstance(path, str) or not check_path(path.encode(errors="surrogatepass")):
+        raise BadDump(f'"{key}" must be the absolute path of a znode, without a trailing slash')
+    return path
+
+
+def _entry(fields: Any, root: str, with_acls: bool) -> Entry:
+    if not isinstance(fields, dict):
+        raise BadDump("expected an object")
+    _require_known(fields, _ZNODE_KEYS)
+    path = _path(fields, "path").rstrip("/")
+    if not f"{path}/".startswith(f"{root}/"):
+        raise BadDump(f'the path is not below "root", which is {root}')
+    is_ephemeral, next_sequence = fields.get("ephemeral", False), fields.get("next_sequence", 0)
+    if not isinstance(is_ephemeral, bool):
+        raise BadDump('"ephemeral" must be true or false')
+    if type(next_sequence) is not int or not 0 <= next_sequence <= SEQUENCE_MOST:
+        raise BadDump(f'"next_sequence" must be a whole number from 0 to {SEQUENCE_MOST}')
+    acl = _acl(fields["acl"]) if with_acls and "acl" in fields else ()
+    return Entry(path[len(root) :], _value(fields), acl, is_ephemeral, next_sequence)
+
+
+def _value(fields: dict[str, Any]) -> bytes | None:
+    if "value_base64" not in fields:
+        value = fields.get("value", "")
+        if not isinstance(value, str | None):
+            raise BadDump('"value" must be a string or null; put numbers and JSON in quotes')
+        return None if value is None else value.encode()
+    if "value" in fields:
+        raise BadDump('give only one of "value" and "value_base64"')
+    try:
+        return base64.b64decode("".join(fields["value_base64"].split()), validate=True)
+    except (ValueError, AttributeError) as error:
+        raise BadDump('"value_base64" is not base64') from error
+
+
+def _acl(texts: Any) -> list[Any]:
+    if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
+        raise BadDump('"acl" must be a list such as ["world:anyone:cdrwa"]')
+    acl = parse_entries(texts)
+    if any(map(lacks_hash, acl)):
+        raise BadDump("a digest entry has no password hash, so nobody could use it; --no-acl loads without ACLs")
+    return acl

@@ -1,0 +1,166 @@
+"""`znoded load`: creates the znodes of a dump."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext, suppress
+from typing import Any, BinaryIO
+
+import click
+from kazoo.exceptions import NodeExistsError
+from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
+
+from znoded.cli.connection.repeats import repeated
+from znoded.cli.connection.zk_client import Connection, about, path_argument, superuser_options
+from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
+from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
+from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
+from znoded.cli.znodes.writing import create_path, write_each
+from znoded.tree.znode import created_count
+
+
+@click.command()
+@path_argument()
+@click.argument("file", type=click.File("rb"), default="-")
+@click.option("--overwrite", is_flag=True, help="Replace the values and ACLs of znodes that exist.")
+@click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
+@click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get the open ACL.")
+@click.option(
+    "--max-sequence-steps",
+    metavar="N",
+    type=click.IntRange(0),
+    default=SEQUENCE_STEPS_MOST,
+    show_default=True,
+    help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
+)
+@click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
+@json_option
+@superuser_options
+def load(
+    connection: Connection,
+    path: str,
+    file: BinaryIO,
+    overwrite: bool,
+    skip_existing: bool,
+    no_acl: bool,
+    max_sequence_steps: int,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Create the znodes of a dump, with its root at PATH. FILE is standard input by default."""
+    if overwrite and skip_existing:
+        raise click.ClickException("give only one of --overwrite and --skip-existing")
+    try:
+        dumped = read_dump(file, with_acls=not no_acl)
+    except BadDump as error:
+        raise click.ClickException(printable(f"{getattr(file, 'name', '-')}: {error}")) from error
+    entries = [each._replace(path=path.rstrip("/") + each.path or "/") for each in dumped if not each.is_ephemeral]
+    if any(server_path(connection, each.path) == SYSTEM for each in entries):
+        raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
+    with connection.open() as client, about(path):
+        tree = LiveTree(connection, client)
+        existing = {znode.path for znode in tree.read(each.path for each in entries)}
+        if not (overwrite or skip_existing) and (conflicts := existing - {"/"}):
+            advice = "nothing was loaded; use --overwrite or --skip-existing"
+            raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
+        counts = {
+            "created": len(entries) - len(existing),
+            "overwritten": len(existing) if overwrite else 0,
+            "skipped_existing": 0 if overwrite else len(existing),
+            "skipped_ephemeral": len(dumped) - len(entries),
+        }
+        if not dry_run:
+            _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)
+    if as_json:
+        print_json(counts)
+    else:
+        summary = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in counts.items())
+        print_line(f"dry run: {summary}" if dry_run else summary)
+
+
+class _Loader:
+    """Writes the entries.
+
+    The ACL of a parent may forbid creating its children. Opening it meanwhile would expose its value, so it gets one
+    more entry, for a random identity that only this process has, until its children are there.
+    """
+
+    def __init__(self, tree: LiveTree, entries: Sequence[Entry], existing: set[str], overwrite: bool) -> None:
+        self._tree = tree
+        self._entries = entries
+        self._existing = existing
+        self._written = [each for each in entries if overwrite or each.path not in existing]
+        parents = Counter(parent_path(each.path) for each in entries if each.path != "/")
+        #: Creating its children alone does not bring the counter of these to the dumped value.
+        self._behind = [
+            each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
+        ]
+        self._guarded = {
+            each.path: each.acl
+            for each in self._written
+            if each.acl and each.acl != OPEN_ACL_UNSAFE and (each.path in parents or each.next_sequence)
+        }
+        self._password = secrets.token_hex(16)
+        #: The parents that may have the extra entry now.
+        self._extended: dict[str, None] = {}
+
+    def run(self, max_steps: int) -> None:
+        connection, client = self._tree.connection, self._tree.client
+        if self._guarded:
+            connection.result(client.add_auth_async("digest", f"znoded-load:{self._password}"))
+        try:
+            with count_progress("loading", len(self._written)) as advance:
+                sent = repeated(
+                    connection, client, self._with_parents(), self._send, lambda each: len(each.value or b"")
+                )
+                for entry, requests, is_repeated in sent:
+                    with about(entry.path), suppress(NodeExistsError) if is_repeated else nullcontext():
+                        for request in requests:
+                            connection.result(request)
+                    advance(1)
+            for entry in self._behind:
+                with about(entry.path):
+                    self._advance_sequence(entry, max_steps)
+        finally:
+            paths = list(reversed(self._extended))
+            done = write_each(
+                self._tree,
+                "setting ACLs",
+                paths,
+                lambda each: client.set_acls_async(each, self._guarded[each]),
+                missing_is_done=True,
+                may_repeat=True,
+            )
+        if done < len(paths):
+            raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
+
+    def _with_parents(self) -> Iterator[Entry]:
+        """The entries to write. A parent that the dump does not list is created just before its first child."""
+        known = {each.path for each in self._entries}
+        for entry in self._written:
+            parent = parent_path(entry.path)
+            if parent not in known:
+                create_path(self._tree.connection, self._tree.client, parent)
+                known.add(parent)
+            yield entry
+
+    def _send(self, entry: Entry) -> list[Any]:
+        client, acl = self._tree.client, list(entry.acl)
+        if entry.path in self._guarded:
+            acl.append(make_digest_acl("znoded-load", self._password, all=True))
+            self._extended[entry.path] = None
+        if entry.path not in self._existing and entry.path != "/":
+            return [client.create_async(entry.path, entry.value, acl or None)]
+        return [client.set_async(entry.path, entry.value), *([client.set_acls_async(entry.path, acl)] if acl else [])]
+
+    def _advance_sequence(self, entry: Entry, max_steps: int) -> None:
+        counter = created_count(read_one(self._tree, entry.path)[1])
+        if (count := entry.next_sequence - counter) > max_steps:
+            advice = f"--overwrite --max-sequence-steps {count} restores it"
+            warn(f"{entry.path}: sequence counter not restored ({count} behind), so numbers repeat; {advice}")
+        else:
+            Writer(self._tree, {}).run(steps(entry.path, counter, entry.next_sequence))

@@ -1,0 +1,142 @@
+"""`znoded ls`, `tree`, `get` and `stat`."""
+
+from __future__ import annotations
+
+import sys
+
+import click
+
+from znoded.cli.connection.zk_client import path_argument
+from znoded.cli.output import (
+    Coloured,
+    as_text,
+    is_terminal,
+    json_option,
+    preview,
+    print_json,
+    print_line,
+    print_table,
+    printable,
+    session_text,
+    time_text,
+    value_fields,
+    warn,
+)
+from znoded.cli.znodes.tree_reader import TreeReader, Walk, Znode, child_path, read_one, reader_options, stat_fields
+
+HEX_LINE_BYTES = 16
+
+
+@click.command()
+@path_argument("/")
+@click.option("-l", "--long", "is_long", is_flag=True, help="Show size, children, version, time and owner.")
+@json_option
+@reader_options
+def ls(tree: TreeReader, path: str, is_long: bool, as_json: bool) -> None:
+    """List the children of a znode."""
+    names = tree.children(path)
+    if not is_long:
+        if as_json:
+            print_json(names)
+        else:
+            print_table((), ([name] for name in names))
+        return
+    znodes = tree.read(child_path(path, name) for name in names)
+    if as_json:
+        print_json([{"name": each.name, "stat": each.stat and stat_fields(each.stat)} for each in znodes])
+    else:
+        print_table(("NAME", "BYTES", "CHILDREN", "VERSION", "MODIFIED", "SESSION"), map(_long_row, znodes))
+
+
+def _long_row(znode: Znode) -> tuple[object, ...]:
+    name, stat = Coloured(znode.name, _colour(znode)), znode.stat
+    if stat is None:
+        return name, None, None, None, None, None
+    owner = session_text(stat.ephemeral_owner)
+    return name, stat.data_length, stat.num_children, stat.version, time_text(stat.mtime), owner
+
+
+def _colour(znode: Znode) -> str:
+    if znode.stat is None:
+        return "red"
+    return "yellow" if znode.stat.ephemeral_owner else "blue" if znode.stat.num_children else ""
+
+
+@click.command("tree")
+@path_argument("/")
+@click.option("-d", "--depth", type=click.IntRange(0), help="Show only so many levels.")
+@click.option("-v", "--values", is_flag=True, help="Show the beginning of each value; with --json, all of it.")
+@json_option
+@reader_options
+def tree_(tree: TreeReader, path: str, depth: int | None, values: bool, as_json: bool) -> int:
+    """Show a subtree. In a pipe it prints one full path per line."""
+    walk = Walk(tree, path, full=values, depth=depth)
+    if as_json:
+        print_json([_fields(znode, values) for znode, _ in walk])
+    elif is_terminal():
+        _draw(walk, values)
+    else:
+        for znode, _ in walk:
+            print_table((), [[znode.path, preview(znode.value) if znode.stat else None] if values else [znode.path]])
+    return walk.report()
+
+
+def _draw(walk: Walk, values: bool) -> None:
+    #: Of each parent: what is drawn in front of its children, and the name of its last child.
+    parents: dict[str, tuple[str, str]] = {}
+    for znode, names in walk:
+        line, indent = znode.path, ""
+        if parents:
+            indent, last = parents[znode.path.rpartition("/")[0] or "/"]
+            line = f"{indent}{'└── ' if znode.name == last else '├── '}{znode.name}"
+            indent += "    " if znode.name == last else "│   "
+        if names:
+            parents[znode.path] = indent, names[-1]
+        if znode.stat is None:
+            line += "  (permission denied)"
+        elif znode.stat.ephemeral_owner:
+            line += "  (ephemeral)"
+        print_line(f"{line} = {preview(znode.value)}" if values and znode.value else line, _colour(znode))
+
+
+def _fields(znode: Znode, with_value: bool) -> dict[str, object]:
+    value = value_fields(znode.value) if with_value and znode.stat else {}
+    return {"path": znode.path, **value, "stat": znode.stat and stat_fields(znode.stat)}
+
+
+@click.command()
+@path_argument()
+@json_option
+@reader_options
+def get(tree: TreeReader, path: str, as_json: bool) -> None:
+    """Print the value of a znode. In a pipe it prints the exact bytes."""
+    znode, _ = read_one(tree, path, full=True)
+    value = znode.value
+    if as_json:
+        print_json(_fields(znode, with_value=True))
+    elif not is_terminal():
+        sys.stdout.buffer.write(value or b"")
+    elif not value:
+        warn("(null)" if value is None else "(empty)")
+    elif (text := as_text(value)) is not None:
+        print(printable(text, keep="\n\t").removesuffix("\n"))
+    else:
+        for start in range(0, len(value), HEX_LINE_BYTES):
+            part = value[start : start + HEX_LINE_BYTES]
+            letters = "".join(chr(byte) if ord(" ") <= byte <= ord("~") else "." for byte in part)
+            print(f"{start:08x}  {part.hex(' '):<{3 * HEX_LINE_BYTES}} {letters}")
+
+
+@click.command()
+@path_argument()
+@json_option
+@reader_options
+def stat(tree: TreeReader, path: str, as_json: bool) -> None:
+    """Show the revisions, times, versions and owner of a znode."""
+    _, found = read_one(tree, path)
+    if as_json:
+        print_json(stat_fields(found))
+    else:
+        print_table(
+            (), (stat_fields(found) | {"ctime": time_text(found.ctime), "mtime": time_text(found.mtime)}).items()
+        )

@@ -1,0 +1,296 @@
+"""Reading znodes and walking subtrees: live through Kazoo, or at a past revision through the admin listener."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial, wraps
+from http import HTTPStatus
+from typing import Any, NamedTuple, Protocol
+from urllib.parse import urlencode
+
+import click
+from click.core import ParameterSource
+from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.security import ACL, Id
+
+from znoded.cli.connection.admin_client import (
+    AdminClient,
+    AdminError,
+    admin_address_flags,
+    admin_client,
+    is_admin_given,
+)
+from znoded.cli.connection.repeats import repeated, when_available
+from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, failure
+from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
+from znoded.cli.output import session_text, warn
+from znoded.jute.stat import Stat
+
+PAGE_CHILDREN = 10_000
+SUBTREE_ROUTE = "/znode/subtree"
+#: The subtree that the server owns.
+SYSTEM = "/zookeeper"
+
+
+class Znode(NamedTuple):
+    """A znode. `stat` is None if its ACL denies reading it. `value` and `acl` are set only by a full read.
+
+    `kind` is 0 for a container and the time to live in ms for a TTL znode. The ZooKeeper protocol does not tell it.
+    """
+
+    path: str
+    stat: Stat | None
+    value: bytes | None = None
+    acl: Sequence[Any] = ()
+    kind: int | None = None
+
+    @property
+    def name(self) -> str:
+        """The last part of its path."""
+        return self.path.rpartition("/")[2]
+
+
+class TreeReader(Protocol):
+    """A tree to read. Its methods raise ClickException."""
+
+    connection: Connection
+
+    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
+        """Those of the znodes that exist, in order."""
+
+    def children(self, path: str) -> list[str]:
+        """The sorted names. Also raises NoNodeError and NoAuthError."""
+
+
+class LiveTree:
+    """The present. A walk is not a snapshot: it sees changes that are made meanwhile."""
+
+    def __init__(self, connection: Connection, client: Any) -> None:
+        self.connection = connection
+        self.client = client
+
+    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
+        client, result = self.client, self.connection.result
+
+        def send(path: str) -> list[Any]:
+            return [client.get_async(path), client.get_acls_async(path)] if full else [client.exists_async(path)]
+
+        for path, requests, _ in repeated(self.connection, client, paths, send):
+            with about(path):
+                try:
+                    if full:
+                        (value, stat), (acl, _) = map(result, requests)
+                        yield Znode(path, Stat(*stat), value, acl)
+                    elif (stat := result(requests[0])) is not None:
+                        yield Znode(path, Stat(*stat))
+                except NoAuthError:
+                    yield Znode(path, None)
+                except NoNodeError:
+                    continue
+
+    def children(self, path: str) -> list[str]:
+        client = self.client
+        _, (request,), _ = next(
+            repeated(self.connection, client, [path], lambda each: [client.get_children_async(each)])
+        )
+        return sorted(self.connection.result(request))
+
+
+class PastTree:
+    """The tree as it was at one revision."""
+
+    def __init__(self, connection: Connection, admin: AdminClient, revision: int, *, own_hash: bool = False) -> None:
+        """With `own_hash`, an ACL shows the password hash of the caller's login also without ADMIN."""
+        self.connection = connection
+        self._admin = admin
+        self.revision = revision
+        self._options = {"revision": revision, **({"own_hash": 1} if own_hash else {})}
+        #: The subtree that is being walked, and one page of it: the znodes, and the names by their parents.
+        self._walked: str | None = None
+        self._page: dict[str, Znode] = {}
+        self._names: dict[str, list[str]] = {}
+
+    def read_ahead(self, root: str) -> None:
+        """From now on, reading a znode of this subtree also fetches those that follow it."""
+        self._walked = root
+
+    def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
+        for path in paths:
+            if path in self._page:
+                yield self._page[path]
+                continue
+            try:
+                znode = _whole_znode(path, self._ask("/znode", path))
+            except NoAuthError:
+                yield Znode(path, None)
+            except NoNodeError:
+                continue
+            else:
+                if self._walked is not None and f"{path}/".startswith(child_path(self._walked, "")):
+                    self._fetch_page(self._walked, znode)
+                yield znode
+
+    def _fetch_page(self, root: str, first: Znode) -> None:
+        self._page, self._names = {first.path: first}, {}
+        try:
+            page = self._ask(SUBTREE_ROUTE, root, after=server_path(self.connection, first.path))
+        except AdminError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            self._walked = None  # znoded 0.4
+            return
+        chroot = self.connection.chroot
+        for answer in page["znodes"]:
+            path = answer["path"].removeprefix(chroot)
+            znode = self._page[path] = Znode(path, None) if answer.get("denied") else _whole_znode(path, answer)
+            self._names.setdefault(parent_path(path), []).append(znode.name)
+
+    def children(self, path: str) -> list[str]:
+        stat, paged = self._page[path].stat if path in self._page else None, self._names.get(path, [])
+        if stat is not None and stat.num_children == len(paged):
+            return list(paged)
+        names: list[str] = []
+        while True:
+            page = self._ask("/znode/children", path, limit=PAGE_CHILDREN, after=names[-1] if names else "")
+            names += page["children"]
+            if not page["more"]:
+                return names
+
+    def _ask(self, route: str, path: str, **parameters: object) -> Any:
+        query = urlencode({"path": server_path(self.connection, path), **self._options, **parameters})
+        try:
+            ask = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
+            return when_available(self.connection, ask)
+        except AdminError as error:
+            if error.code == "no_node":
+                raise NoNodeError from error
+            if error.code == "no_auth":
+                raise NoAuthError from error
+            if error.status == HTTPStatus.NOT_FOUND and route != SUBTREE_ROUTE:
+                raise click.ClickException(f"{self._admin.url} serves no history: --at needs znoded 0.2") from error
+            raise
+
+
+def server_path(connection: Connection, path: str) -> str:
+    """A path with the chroot in front."""
+    return (connection.chroot + path).rstrip("/") or "/"
+
+
+def child_path(parent: str, name: str) -> str:
+    """The path of a child."""
+    return f"{parent.rstrip('/')}/{name}"
+
+
+def parent_path(path: str) -> str:
+    """The path of the parent; empty for the root."""
+    return "" if path == "/" else path.rpartition("/")[0] or "/"
+
+
+def _whole_znode(path: str, answer: Any) -> Znode:
+    acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
+    return znode_of(path, answer)._replace(acl=acl, kind=0 if answer.get("container") else answer.get("ttl_ms"))
+
+
+def znode_of(path: str, version: Any) -> Znode:
+    """A znode from the admin listener's JSON."""
+    stat = {**version["stat"], "ephemeral_owner": int(version["stat"]["ephemeral_owner"] or "0", 16)}
+    encoded = version["value_base64"]
+    return Znode(path, Stat(**stat), None if encoded is None else base64.b64decode(encoded))
+
+
+def stat_fields(stat: Stat) -> dict[str, object]:
+    """A Stat in JSON. The session id is text, since many parsers round 64-bit numbers."""
+    return {**stat._asdict(), "ephemeral_owner": session_text(stat.ephemeral_owner)}
+
+
+def read_one(tree: TreeReader, path: str, *, full: bool = False) -> tuple[Znode, Stat]:
+    """A znode that must exist and be readable."""
+    znode = next(tree.read([path], full=full), None)
+    if znode is None or znode.stat is None:
+        raise failure(path, NoNodeError() if znode is None else NoAuthError())
+    return znode, znode.stat
+
+
+class Walk:
+    """A subtree, parents first and siblings by name. `denied` collects the paths that could not be read."""
+
+    def __init__(
+        self, tree: TreeReader, root: str, *, full: bool = False, depth: int | None = None, system: bool = True
+    ) -> None:
+        """Without `system`, a walk from the root leaves out /zookeeper."""
+        self._tree = tree
+        self._root = root
+        self._full = full
+        self._depth = depth
+        self._left_out = None if system or tree.connection.chroot else SYSTEM
+        self.denied: list[str] = []
+
+    def __iter__(self) -> Iterator[tuple[Znode, list[str]]]:
+        """Each znode with the names of its children. Below the depth limit they are not listed.
+
+        As with `os.walk`, the walk skips the names that the caller removes from the list.
+        """
+        if isinstance(self._tree, PastTree) and self._depth is None:
+            self._tree.read_ahead(self._root)
+        root = next(self._tree.read([self._root], full=self._full), None)
+        if root is None:
+            raise failure(self._root, NoNodeError())
+        levels: list[Iterator[Znode]] = [iter([root])]
+        while levels:
+            znode = next(levels[-1], None)
+            if znode is None:
+                levels.pop()
+                continue
+            names: list[str] = []
+            if znode.stat and znode.stat.num_children and (self._depth is None or len(levels) <= self._depth):
+                with about(znode.path):
+                    try:
+                        names = self._tree.children(znode.path)
+                    except NoNodeError:
+                        continue
+                    except NoAuthError:  # ZooKeeper before 3.8.4 gives anybody the Stat
+                        znode = Znode(znode.path, None)
+            if znode.stat is None:
+                self.denied.append(znode.path)
+            yield znode, names
+            paths = [child_path(znode.path, name) for name in names]
+            levels.append(self._tree.read([path for path in paths if path != self._left_out], full=self._full))
+
+    def report(self) -> int:
+        """Name what was denied on standard error. Returns the exit status."""
+        for path in self.denied:
+            denied, tree = failure(path, NoAuthError()), self._tree
+            warn((tree.connection.explained(tree.client, denied) if isinstance(tree, LiveTree) else denied).message)
+        return 1 if self.denied else 0
+
+
+def history_client(connection: Connection, admin: str, data_dir: str | None) -> AdminClient:
+    """The admin listener to read the past from. It is not guessed when `--hosts` names a cluster."""
+    if connection.hosts and not is_admin_given():
+        raise click.ClickException("the past is read from a member's admin listener: give --admin URL")
+    return admin_client(admin, connection.auth, data_dir)
+
+
+def reader_options(command: Command) -> Command:
+    """Give a click command the connection options and `--at`. It gets a `TreeReader` as its parameter `tree`."""
+
+    @connection_options
+    @click.option("--at", type=MomentType(), help=f"Read the past, through --admin: {FORMS}.")
+    @admin_address_flags
+    @wraps(command)
+    def with_tree(
+        connection: Connection, at: Moment | None, admin: str, data_dir: str | None, **others: Any
+    ) -> int | None:
+        if at is not None:
+            history = history_client(connection, admin, data_dir)
+            with about(others["path"]):
+                return command(tree=PastTree(connection, history, revision_of(history, at)), **others)
+        if click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
+            raise click.ClickException("--admin is used only with --at; the present is read by --hosts")
+        connection = replace(connection, token_dir=data_dir)
+        with connection.open() as client, about(others["path"]):
+            return command(tree=LiveTree(connection, client), **others)
+
+    return with_tree
