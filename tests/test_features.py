@@ -11,7 +11,7 @@ from znoded.daemon.cells import cells_features
 from znoded.daemon.features import Feature
 from znoded.daemon.proxy import proxy_features
 from znoded.daemon.service import ServerService
-from znoded.net.garbage_collection import GarbageCollection
+from znoded.process.garbage_collection import GarbageCollection
 from znoded.server.listeners import Listeners
 
 

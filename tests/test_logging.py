@@ -18,7 +18,7 @@ from tests.server.test_cell_member import FollowingReplica
 from tests.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.metrics.histogram import Histogram
-from znoded.net.json_log import json_line
+from znoded.process.json_log import json_line
 from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import Measured, SlowLog
 from znoded.tree.commands import HEAD

@@ -21,8 +21,8 @@ from tests.support.waiting import wait_until
 from znoded.access.tls import settings_of
 from znoded.config import ConfigError, parse
 from znoded.config.tls_tables import TLS_1_2_SUITES
-from znoded.net import tls_transport
-from znoded.net.tls import ReloadingContext, TlsFilesError
+from znoded.net.tls import transport as tls_transport
+from znoded.net.tls.contexts import ReloadingContext, TlsFilesError
 
 
 @pytest.fixture

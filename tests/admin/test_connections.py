@@ -12,7 +12,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
 from znoded.http.limits import BODY_BYTES, STALLED_S, OperatorSite
-from znoded.net.http import REQUEST_TIMEOUT_S
+from znoded.net.http.channel import REQUEST_TIMEOUT_S
 
 CONNECTIONS = 4
 

@@ -11,7 +11,7 @@ from tests.server.harness import OPEN_ACL, create, get_data, ping, set_data
 from tests.server.tenants import TenantHouse, identity
 from znoded.admin import load
 from znoded.jute.ops import Op
-from znoded.net.scheduler import scheduler_of
+from znoded.net.reactor.scheduler import scheduler_of
 from znoded.status.cluster_survey import Reply
 
 SUPER = "super:pw"

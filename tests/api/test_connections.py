@@ -9,7 +9,7 @@ import pytest
 
 from tests.api.harness import ApiHouse, HttpClient, b64
 from znoded.api import sink
-from znoded.net import http
+from znoded.net.http import channel as http
 
 
 def answers(client: HttpClient) -> str:

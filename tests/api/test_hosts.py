@@ -6,7 +6,7 @@ import pytest
 
 from tests.api.harness import ApiHouse
 from tests.config.test_config import problems
-from znoded.net.hosts import is_known
+from znoded.net.http.hosts import is_known
 
 LOOPBACK = ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1"]
 ADDRESSES = ["127.0.0.1", "127.0.0.1:2380", "10.1.2.3:80", "[::1]:2380", "[fe80::1]"]

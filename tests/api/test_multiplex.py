@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from tests.api.harness import ApiHouse, Fields
 from znoded import multiplex
 from znoded.api import locks, multiplexer, replay
-from znoded.net.http import REQUEST_TIMEOUT_S
-from znoded.net.scheduler import scheduler_of
+from znoded.net.http.channel import REQUEST_TIMEOUT_S
+from znoded.net.reactor.scheduler import scheduler_of
 
 
 class Connection:

@@ -12,7 +12,7 @@ from tests.pki import Pki
 from znoded.config import ConfigError, parse
 from znoded.config.cell_tables import RouteConfig
 from znoded.config.several_cells import cell_config
-from znoded.net.printed_names import attributes_of, readings
+from znoded.net.tls.printed_names import attributes_of, readings
 from znoded.proxy.cells.routes import Routes, Target
 
 ROOT = Path(__file__).parents[2]

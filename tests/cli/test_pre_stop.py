@@ -6,7 +6,7 @@ import pytest
 from znoded.cli.cluster import pre_stop
 from znoded.cli.cluster.kubernetes_api import replicas_of
 from znoded.cli.cluster.pre_stop import next_step, wait_until_spare
-from znoded.net.remote_readiness import State
+from znoded.net.http.remote_readiness import State
 
 
 def view(own, size, leader=1, **changes):

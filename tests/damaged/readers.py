@@ -40,8 +40,8 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.packets import Kind, PacketReader, encode_packet, encode_sasl
 from znoded.migrate.snapshot import Stream, read_snapshot, read_state
 from znoded.migrate.txn_log import TxnLog
-from znoded.net.key_stores import Password, TlsFilesError
-from znoded.net.tls import TlsSettings, make_contexts
+from znoded.net.tls.contexts import TlsSettings, make_contexts
+from znoded.net.tls.key_stores import Password, TlsFilesError
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState

@@ -13,7 +13,7 @@ from tests.damaged.stores import der, p12
 from tests.effort import no_more_work_than
 from tests.pki import Pki
 from znoded.command import main
-from znoded.net.der import elements
+from znoded.net.tls.der import elements
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint

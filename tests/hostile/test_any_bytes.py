@@ -16,7 +16,7 @@ from tests.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, i4, request, string, vector
 from tests.server.harness import Client, House, set_data
 from znoded.jute.ops import Op
-from znoded.net import scheduler
+from znoded.net.reactor import scheduler
 
 HONEST_ACL = vector(acl(31, b"auth", b""))
 CLIENTS = 4

@@ -9,7 +9,7 @@ from tests.jute.factory import i4, i8, multi, request, string, strings
 from tests.server.harness import OPEN_ACL, House, close, create, exists, ping, set_data
 from tests.server.test_slow_clients import narrow
 from znoded.jute.ops import Op
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import LINES_PER_SUBJECT, TEXT_CHARACTERS, printable
 from znoded.server.connection import BURST_FACTOR
 

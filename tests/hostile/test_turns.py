@@ -8,7 +8,7 @@ from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, House, create, get_children, get_data, ping, set_data
 from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
-from znoded.net.scheduler import BUDGET_S, MAX_SLICE_S
+from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S
 from znoded.server import pipeline
 from znoded.server.connection import QUEUED_BYTES
 from znoded.tree.child_lists import ChildLists

@@ -15,8 +15,8 @@ from kazoo.client import KazooClient
 
 from tests.interop.java_programs import VARIANTS, class_path
 from tests.server_process import ServerProcess, free_port
-from znoded.net.key_stores import load_keys, load_trusted
-from znoded.net.tls import TlsFilesError
+from znoded.net.tls.contexts import TlsFilesError
+from znoded.net.tls.key_stores import load_keys, load_trusted
 from znoded.testing.certificates import make_certificates
 
 PASSWORD = "store-secret"

@@ -25,7 +25,7 @@ from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.migrate import wiring
 from znoded.migrate.probe import PROBE_S, Found, Prober
-from znoded.net.tls import ReloadingContext, TlsSettings
+from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import version_text
 from znoded.testing.certificates import make_certificates

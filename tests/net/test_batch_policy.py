@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from znoded.net.batch_policy import BatchPolicy
+from znoded.net.reactor.batch_policy import BatchPolicy
 
 
 def policies(first: int, between: Callable[[], None] = lambda: None) -> list[int]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from znoded.net.distinguished_name import rfc2253
+from znoded.net.tls.distinguished_name import rfc2253
 
 Attribute = tuple[str, int, bytes]
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from twisted.internet.task import Clock
 
-from znoded.net.garbage_collection import GarbageCollection
+from znoded.process.garbage_collection import GarbageCollection
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import fcntl
 import os
 from pathlib import Path
 
-from znoded.net.log_file import ROTATE_BYTES, LogFile
+from znoded.process.log_file import ROTATE_BYTES, LogFile
 
 
 def contents(folder: Path) -> dict[str, str]:

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from znoded.net.memory import process_limit
+from znoded.process.memory import process_limit
 
 MIB = 1 << 20
 V2 = "30 1 0:26 {top} /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"

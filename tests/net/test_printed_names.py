@@ -4,7 +4,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from znoded.net.printed_names import is_printed_as
+from znoded.net.tls.printed_names import is_printed_as
 
 PARTS = [
     x509.NameAttribute(NameOID.COUNTRY_NAME, "DE"),

@@ -13,7 +13,7 @@ CHOICE = """
 import time
 from twisted.scripts.twistd import ServerOptions
 ServerOptions().parseOptions({arguments})
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 reactor = set_up_reactor()
 print(type(reactor).__name__, reactor.seconds is time.monotonic, set_up_reactor() is reactor)
 """
@@ -22,7 +22,7 @@ READERS = """
 import os, signal, socket
 from twisted.internet.abstract import FileDescriptor
 from twisted.internet.main import CONNECTION_LOST
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 reactor = set_up_reactor()
 class Reader(FileDescriptor):
     def __init__(self):
@@ -44,7 +44,7 @@ readers = [Reader(), Reader()]
 SOON = """
 import socket
 from twisted.internet.abstract import FileDescriptor
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 reactor = set_up_reactor()
 reader = FileDescriptor(reactor)
 reader.fileno = socket.socketpair()[0].fileno
@@ -61,7 +61,7 @@ reactor.run()
 #: A thread that waits for each of its calls: a reactor that sleeps over one never ends.
 FROM_THREAD = """
 import queue, threading
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 reactor = set_up_reactor()
 done = queue.SimpleQueue()
 def call():
@@ -77,7 +77,7 @@ print("ended")
 TWO_SIGNALS = """
 import signal
 from twisted.logger import globalLogPublisher
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 reactor = set_up_reactor()
 globalLogPublisher.addObserver(lambda event: "log_failure" in event and print("traceback"))
 reactor.callWhenRunning(lambda: [signal.raise_signal(signal.SIGTERM) for _ in range(2)])

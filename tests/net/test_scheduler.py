@@ -6,7 +6,7 @@ from functools import partial
 
 from twisted.logger import capturedLogs
 
-from znoded.net.scheduler import scheduler_of
+from znoded.net.reactor.scheduler import scheduler_of
 
 STEP_S = 1 / 1024
 

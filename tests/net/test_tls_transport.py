@@ -20,8 +20,8 @@ from tests.server.test_tls import Authority, Files, client_context
 from tests.server.test_tls_sockets import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUESTED, expand, sealed
 from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
-from znoded.net.tls import ReloadingContext, TlsSettings
-from znoded.net.tls_transport import CLOSE_WAIT_S, HANDSHAKE_RECORD, TlsFactory
+from znoded.net.tls.contexts import ReloadingContext, TlsSettings
+from znoded.net.tls.transport import CLOSE_WAIT_S, HANDSHAKE_RECORD, TlsFactory
 
 RECORD_BYTES = 1 << 14
 

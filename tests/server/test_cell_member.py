@@ -20,7 +20,7 @@ from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
 from znoded.member.membership import configured_roster
 from znoded.metrics.metric import monitor_values
-from znoded.net.batch_policy import BatchPolicy
+from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server import read_coalescing as moderation
 from znoded.server.read_coalescing import CROWD_CONNECTIONS
 from znoded.server.readiness import PROBE_TIMEOUT_S

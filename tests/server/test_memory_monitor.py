@@ -11,7 +11,7 @@ from znoded.config.memory import fitted, tree_room_bytes
 from znoded.daemon.worker import _as_worker
 from znoded.member.replication import cell_options
 from znoded.member.tree_machine import TreeMachine
-from znoded.net.memory import MemoryLimit
+from znoded.process.memory import MemoryLimit
 from znoded.server.memory_monitor import INTERVAL_S, MemoryMonitor
 from znoded.server.state import tree_options
 from znoded.tree.tables import NODES

@@ -22,7 +22,7 @@ from twisted.test.iosim import connectedServerAndClient
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
-from znoded.net.tls import ReloadingContext, TlsFilesError, TlsSettings, subject_rfc2253
+from znoded.net.tls.contexts import ReloadingContext, TlsFilesError, TlsSettings, subject_rfc2253
 
 PEM = serialization.Encoding.PEM
 BORN = datetime.datetime(2020, 1, 1)

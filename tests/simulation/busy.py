@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.task import Clock
 
-from znoded.net import scheduler
+from znoded.net.reactor import scheduler
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation

@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from tests.status.fakes import Server
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, counter, durations, gauge, info
-from znoded.net.garbage_collection import GarbageCollection
+from znoded.process.garbage_collection import GarbageCollection
 from znoded.status.process import garbage_metrics
 from znoded.status.prometheus import QUANTILE_WINDOW_S, MetricCollector, ZooKeeperCollector, server_metrics
 from znoded.status.stalls import INTERVAL_S, StallMonitor

@@ -18,7 +18,7 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import CreateFlags, EventType, Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
-from znoded.net.log_file import LogFile
+from znoded.process.log_file import LogFile
 from znoded.tree.acl import digest_id
 from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES, TXN
 from znoded.tree.reconfig import CONFIG

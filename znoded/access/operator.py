@@ -21,7 +21,7 @@ from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig
 from znoded.input_files import secret_text
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import ClientLog
 from znoded.tree.acl import SUPER, Identity, digest_id
 

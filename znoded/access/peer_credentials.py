@@ -7,9 +7,9 @@ from typing import SupportsBytes
 from znoded.access.tls import settings_of
 from znoded.config import CellTlsConfig, Config
 from znoded.config.values import place_of, read_secret
-from znoded.net.hosts import LOCALHOST, is_loopback
+from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.reloaded import ReloadedSecret
-from znoded.net.tls import ReloadingContext
+from znoded.net.tls.contexts import ReloadingContext
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.proxies import Proxies, ProxyDoor
 

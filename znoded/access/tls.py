@@ -7,12 +7,12 @@ from typing import Any
 from znoded.access.logins import with_superuser
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
-from znoded.net.distinguished_name import subject_of
-from znoded.net.key_stores import Password
-from znoded.net.printed_names import is_printed_as
-from znoded.net.reactor_types import Reactor
-from znoded.net.tls import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
-from znoded.net.tls_transport import TlsFactory
+from znoded.net.reactor.types import Reactor
+from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
+from znoded.net.tls.distinguished_name import subject_of
+from znoded.net.tls.key_stores import Password
+from znoded.net.tls.printed_names import is_printed_as
+from znoded.net.tls.transport import TlsFactory
 from znoded.tree.acl import SUPER, Identity
 
 

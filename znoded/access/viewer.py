@@ -20,9 +20,9 @@ from znoded.config import AuthConfig, Config
 from znoded.config.schema import ClientConfig
 from znoded.config.values import place_of
 from znoded.jute.records import AuthRequest
-from znoded.net.hosts import LOCALHOST, is_loopback
-from znoded.net.http import LimitedRequest
-from znoded.net.tls import ReloadingContext, TlsFilesError
+from znoded.net.http.channel import LimitedRequest
+from znoded.net.http.hosts import LOCALHOST, is_loopback
+from znoded.net.tls.contexts import ReloadingContext, TlsFilesError
 from znoded.tree.acl import SUPER, Identities
 from znoded.tree.paths import parent_of
 from znoded.tree.tree import Tree

@@ -12,8 +12,8 @@ from znoded.api.waiting import PATIENCE_S, WAKE_LANE, Waiting
 from znoded.http.reads import READ_LANE, Reads
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduled import scheduled
+from znoded.net.reactor.scheduled import scheduled
+from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend as Log
 from znoded.server.limiter import Limiter

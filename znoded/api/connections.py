@@ -11,7 +11,7 @@ from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
 from znoded.api.multiplexer import Multiplexer
 from znoded.api.sink import StreamSink
-from znoded.net.http import DONE, LimitedChannel, LimitedRequest, Refusal
+from znoded.net.http.channel import DONE, LimitedChannel, LimitedRequest, Refusal
 
 if TYPE_CHECKING:
     from znoded.api.site import ApiSite

@@ -28,7 +28,7 @@ from znoded.api.operations import Operations
 from znoded.api.request import asked_of, form_of, hosts_of, last_event_id
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, Schema
 from znoded.api.streams import Stream, WatchStream
-from znoded.net.hosts import is_known
+from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities
 
 if TYPE_CHECKING:

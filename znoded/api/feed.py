@@ -29,7 +29,7 @@ from znoded.api.items import text_of
 from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
-from znoded.net.scheduler import scheduler_of
+from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
 from znoded.tree.history.history import Change, Compacted
 from znoded.tree.history.segment import Unreadable

@@ -18,8 +18,8 @@ from znoded import multiplex
 from znoded.api import errors
 from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
-from znoded.net.http import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
-from znoded.net.scheduler import scheduler_of
+from znoded.net.http.channel import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
+from znoded.net.reactor.scheduler import scheduler_of
 
 if TYPE_CHECKING:
     from znoded.api.connections import ApiRequest

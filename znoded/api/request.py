@@ -11,7 +11,7 @@ from znoded.api.calls import Call
 from znoded.api.items import Fields
 from znoded.api.lines import SSE_TYPE, Form
 from znoded.api.schema import Schema, check, resolved
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 
 #: A body of many parts takes long to read, and everybody waits; base64, of which there may be much, has no commas.
 COMMAS_MOST = 100_000

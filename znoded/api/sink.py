@@ -8,7 +8,7 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 
 from znoded.api.backpressure import Unread
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for
 
 #: A stream that is ended gets so long to read what it is still owed.

@@ -17,7 +17,7 @@ from znoded.api.feed import Feed
 from znoded.api.locks import Locks
 from znoded.api.multiplexer import Reservations
 from znoded.net.balancers import Balancers
-from znoded.net.http import LimitedSite, Refusal
+from znoded.net.http.channel import LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.

@@ -11,9 +11,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.api import errors
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduled import scheduled
-from znoded.net.scheduler import scheduler_of
+from znoded.net.reactor.scheduled import scheduled
+from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.reactor.types import Reactor
 from znoded.server.subscribers import Subscribers
 from znoded.tree.tree import Tree
 

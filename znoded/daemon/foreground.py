@@ -11,7 +11,7 @@ from twisted.application.service import Application, MultiService
 from twisted.logger import ILogObserver, globalLogBeginner, textFileLogObserver
 
 from znoded.daemon.options import FrontEndOptions
-from znoded.net.reactor import set_up_reactor
+from znoded.net.reactor.choice import set_up_reactor
 
 Options = TypeVar("Options", bound=FrontEndOptions)
 

@@ -18,11 +18,11 @@ from twisted.logger import Logger
 from znoded.config import Config, Limits
 from znoded.metrics.metric import MetricSource
 from znoded.migrate.listener import MigrationListener
-from znoded.net.batch_policy import BatchPolicy
-from znoded.net.exit import exit_in_failure
 from znoded.net.open_files import grow_table, room_for_connections
 from znoded.net.polling import SocketPoller
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.batch_policy import BatchPolicy
+from znoded.net.reactor.types import Reactor
+from znoded.process.exit import exit_in_failure
 from znoded.proxy.cells.router import Router
 from znoded.proxy.feed.feed import Feed, takes_proxies
 from znoded.proxy.feed.metrics import feed_metrics

@@ -11,7 +11,7 @@ from twisted.python import usage
 
 from znoded.config import Config, ConfigError
 from znoded.config.options import ServerOption
-from znoded.net.process import prepare_process
+from znoded.process.twistd import prepare_process
 
 #: Option -> the key of the configuration that it overrides.
 OVERRIDDEN = {"client": "client.listen", "admin": "admin.listen", "api": "api.listen", "log-format": "logging.format"}

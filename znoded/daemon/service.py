@@ -20,13 +20,13 @@ from znoded.config.memory import fitted, process_count
 from znoded.config.values import place_of
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
-from znoded.net.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
-from znoded.net.garbage_collection import GarbageCollection
-from znoded.net.memory import MemoryLimit, process_limit, share_one_heap
-from znoded.net.process import ProcessService
-from znoded.net.reactor import set_up_reactor
-from znoded.net.reactor_types import Reactor
-from znoded.net.supervisor import Supervisor
+from znoded.net.reactor.choice import set_up_reactor
+from znoded.net.reactor.types import Reactor
+from znoded.process.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
+from znoded.process.garbage_collection import GarbageCollection
+from znoded.process.memory import MemoryLimit, process_limit, share_one_heap
+from znoded.process.supervisor import Supervisor
+from znoded.process.twistd import ProcessService
 from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES
 
 log = Logger()

@@ -25,12 +25,12 @@ from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import FrontEnd, Hosting, stop_all
 from znoded.daemon.proxy import Proxy
 from znoded.daemon.worker import assemble_worker
-from znoded.net.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
-from znoded.net.garbage_collection import GarbageCollection
-from znoded.net.json_log import JsonFileObserver
 from znoded.net.mailbox import Mailbox
-from znoded.net.reactor import set_up_reactor
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.choice import set_up_reactor
+from znoded.net.reactor.types import Reactor
+from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
+from znoded.process.garbage_collection import GarbageCollection
+from znoded.process.json_log import JsonFileObserver
 from znoded.proxy.cells.router import Router
 from znoded.proxy.upstream import Upstream
 from znoded.proxy.workers.handed_ports import HandedPorts

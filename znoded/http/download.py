@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 
 
 @implementer(IPushProducer)

@@ -16,8 +16,8 @@ from znoded.access.operator import TOKEN_FILE, OperatorAccess, password_credenti
 from znoded.access.viewer import Viewer, Viewers
 from znoded.config import Config
 from znoded.http.errors import RouteError
-from znoded.net.hosts import is_known, is_private, name_of
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
+from znoded.net.http.hosts import is_known, is_private, name_of
 from znoded.tree.acl import SUPER, digest_id
 
 #: What each scheme of `admin.require` is called in a refusal, with the option of the `znoded` command.

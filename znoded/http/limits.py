@@ -18,10 +18,10 @@ from twisted.web.resource import Resource
 from znoded.access.tls import secured
 from znoded.config.tls_tables import TlsTable
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.http import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
+from znoded.net.http.channel import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 from znoded.net.rate_limited_log import ClientLog
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 
 ADMIN_CONNECTIONS = 48
 METRICS_CONNECTIONS = 16

@@ -14,7 +14,7 @@ from znoded.access.viewer import Viewer
 from znoded.http.download import Download
 from znoded.http.errors import RouteError, bad_request
 from znoded.http.gate import Access, Gate
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 from znoded.tree.paths import check_path
 
 Answer = dict[str, Any]

@@ -14,7 +14,7 @@ from znoded.http.download import Download
 from znoded.http.errors import RouteError, not_found
 from znoded.http.gate import Access, Gate
 from znoded.http.route import Call, Reply, Route, RunsOn, json_reply
-from znoded.net.http import LimitedRequest
+from znoded.net.http.channel import LimitedRequest
 
 log = Logger()
 

@@ -30,7 +30,7 @@ from znoded.migrate.rounds import Rounds
 from znoded.migrate.state import STAT_AT, STORED_STAT, node_digest
 from znoded.migrate.tree_copy import copy_of
 from znoded.migrate.tree_walk import TreeWalk
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 from znoded.tree.znode import pzxid_of

@@ -31,8 +31,8 @@ from znoded.migrate.stragglers import stragglers_of
 from znoded.migrate.survey import Report, Survey, Surveyed, host_of
 from znoded.migrate.tree_copy import copy_of
 from znoded.migrate.verify import Verdict, verify
-from znoded.net.reactor_types import Reactor
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers

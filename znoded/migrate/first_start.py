@@ -20,7 +20,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.findings import findings
 from znoded.migrate.importer import Import, Source
 from znoded.net.listen import listen
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.files import Files
 

@@ -25,9 +25,9 @@ from znoded.migrate.listener import MigrationListener
 from znoded.migrate.old_servers import decode_servers
 from znoded.migrate.rehearsal import Rehearsal
 from znoded.migrate.resync import Resync
-from znoded.net.reactor_types import Reactor
-from znoded.net.tls import explained
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.commands import with_time

@@ -10,9 +10,9 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 from zope.interface import implementer
 
 from znoded.config.old_ensemble import QuorumTls
-from znoded.net.certificate_hosts import names_host
-from znoded.net.key_stores import Password
-from znoded.net.tls import ReloadingContext, TlsSettings
+from znoded.net.tls.certificate_hosts import names_host
+from znoded.net.tls.contexts import ReloadingContext, TlsSettings
+from znoded.net.tls.key_stores import Password
 
 
 class QuorumContexts:

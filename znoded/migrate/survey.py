@@ -21,8 +21,8 @@ from znoded.migrate.old_ports import OldPorts, Sight
 from znoded.migrate.probe import PROBE_S
 from znoded.migrate.rounds import Rounds
 from znoded.migrate.whereabouts import Strays, Whereabouts
-from znoded.net.reactor_types import Reactor
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers

@@ -18,7 +18,7 @@ from znoded.migrate.follower import Follower
 from znoded.migrate.listener import MigrationListener
 from znoded.migrate.probe import Prober
 from znoded.migrate.quorum_tls import QuorumContexts
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.zab_raft.peers.dialler import endpoint_to

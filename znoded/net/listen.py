@@ -27,9 +27,9 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.net.balancers import Balancers
-from znoded.net.reactor_types import Reactor
-from znoded.net.tls import CIPHERS, ReloadingContext, TlsSettings
-from znoded.net.tls_transport import TlsFactory
+from znoded.net.reactor.types import Reactor
+from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings
+from znoded.net.tls.transport import TlsFactory
 
 #: Connections that may wait to be accepted; the kernel lowers it to `net.core.somaxconn`. Those that find no room wait
 #: a second or more for a retransmission.

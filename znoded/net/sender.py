@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IPullProducer, IPushProducer
 from twisted.internet.tcp import Connection as TcpConnection
 from zope.interface import implementer
 
-from znoded.net.tls_transport import TlsTransport
+from znoded.net.tls.transport import TlsTransport
 
 #: How much `send_part` takes at a time where it has to be copied.
 PART_BYTES = 64 * 1024

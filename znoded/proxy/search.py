@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.proxy.link import Link, LinkFactory, Route
 
 log = Logger()

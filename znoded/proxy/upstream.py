@@ -17,8 +17,8 @@ from twisted.logger import Logger
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.metrics.histogram import Histogram
-from znoded.net.call_soon import call_soon_of
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.call_soon import call_soon_of
+from znoded.net.reactor.types import Reactor
 from znoded.proxy.addresses import Addresses
 from znoded.proxy.copy import Copy, Front
 from znoded.proxy.feed import wire

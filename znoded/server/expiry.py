@@ -13,8 +13,8 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from znoded.net.reactor_types import Reactor
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.leases import Leases

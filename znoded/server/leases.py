@@ -23,7 +23,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.net.rate_limited_log import RateLimitedLog
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.session_reports import REPORT_MS_LEAST, report_of

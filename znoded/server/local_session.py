@@ -17,7 +17,7 @@ from znoded.jute.frames import frame
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ConnectRequest, ConnectResponse
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import WRITES, ClientConnection, Host
 from znoded.server.local_transport import LocalTransport

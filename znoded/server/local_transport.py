@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from znoded.jute.frames import FrameSplitter
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection

@@ -9,7 +9,7 @@ from typing import Any
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
-from znoded.net.batch_policy import BatchPolicy
+from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission
 from znoded.server.alarms import Alarms
 from znoded.server.handshake import Handshake

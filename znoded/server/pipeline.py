@@ -23,7 +23,7 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend

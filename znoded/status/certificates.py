@@ -10,8 +10,8 @@ from znoded.access.tls import settings_of
 from znoded.config import Config
 from znoded.input_files import read_pem_or_der
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
 from znoded.net.listen import certificate_files
+from znoded.net.tls.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
 
 
 class CertificateExpiry:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from znoded.metrics.metric import monitor_values
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.wall_clock import wall_ms
 from znoded.status import reports
 from znoded.status.ensemble import Peer
 from znoded.status.four_letter_words import OP_NAMES, Words

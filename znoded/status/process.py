@@ -15,7 +15,7 @@ from functools import cache
 import znoded
 from znoded.feature_level import BUILD_ID
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.garbage_collection import GarbageCollection
+from znoded.process.garbage_collection import GarbageCollection
 
 #: The release of ZooKeeper whose protocol and texts these are: clients decide by it what they may ask.
 ZOOKEEPER_RELEASE = "3.9.5"

@@ -13,8 +13,8 @@ from znoded.cli.server.certs import _issue
 from znoded.command import main
 from znoded.config import parse
 from znoded.member.replication import peer_port_is_open
-from znoded.net.certificate_hosts import names_host
-from znoded.net.tls import ReloadingContext, TlsSettings
+from znoded.net.tls.certificate_hosts import names_host
+from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_CELL, Identity, is_pinned, new_cell_id
 from znoded.zab_raft.peers.own_line import Listing

@@ -16,7 +16,7 @@ from zope.interface import implementer
 
 from tests.server.test_tls import Authority
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce
-from znoded.net.tls import TlsConnection
+from znoded.net.tls.contexts import TlsConnection
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.wire import FrameKind
 

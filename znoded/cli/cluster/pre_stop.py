@@ -21,7 +21,7 @@ import click
 from znoded.cli.cluster.kubernetes_api import replicas_of
 from znoded.cli.cluster.members import CHANGE_TIMEOUT_S
 from znoded.cli.connection.operator_token import operator_token
-from znoded.net.remote_readiness import State, connection_to, readiness_at
+from znoded.net.http.remote_readiness import State, connection_to, readiness_at
 
 POLL_S = 0.5
 #: After so long without a leader there is no quorum to keep.

@@ -57,7 +57,7 @@ def use_files(files: Mapping[str, str | None]) -> None:
 def admin_context(side: str = "admin") -> ssl.SSLContext:
     """The TLS side of the running command, by its options or the environment. Raises ClickException."""
     from znoded.cli.connection.tls_files import client_context  # it loads cryptography, which most commands do not need
-    from znoded.net.key_stores import TlsFilesError
+    from znoded.net.tls.key_stores import TlsFilesError
 
     running = click.get_current_context(silent=True)
     given = running.meta if running else {}

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from cryptography.x509 import Certificate
 
 from znoded.input_files import MAX_STORE_BYTES, read_text
-from znoded.net.key_choice import AS_CLIENT, choose_keys
-from znoded.net.key_stores import TlsFilesError, is_binary_store, load_keys, load_trusted, with_password
+from znoded.net.tls.key_choice import AS_CLIENT, choose_keys
+from znoded.net.tls.key_stores import TlsFilesError, is_binary_store, load_keys, load_trusted, with_password
 
 
 def client_context(

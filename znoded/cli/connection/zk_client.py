@@ -157,7 +157,7 @@ class Connection:
         if not self.uses_tls:
             return None
         from znoded.cli.connection.tls_files import client_context
-        from znoded.net.key_stores import Password, TlsFilesError
+        from znoded.net.tls.key_stores import Password, TlsFilesError
 
         try:
             password = Password(os.environ.get("ZNODED_TLS_PASSWORD", ""), self.tls_password_file).read()

@@ -26,7 +26,7 @@ from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import check_syntax, may_enter
 from znoded.migrate.in_place.steps import SERVING_MODES
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.net.tls import TlsFilesError
+from znoded.net.tls.contexts import TlsFilesError
 
 _ERRORS = (MigrationError, ConfigError, TlsFilesError, OSError, click.ClickException)
 

@@ -21,7 +21,7 @@ from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
-from znoded.net.tls import TlsFilesError, make_contexts
+from znoded.net.tls.contexts import TlsFilesError, make_contexts
 
 
 @click.command("check-config")

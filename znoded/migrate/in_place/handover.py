@@ -13,9 +13,9 @@ from twisted.logger import Logger
 from znoded.feature_level import Level
 from znoded.migrate.control import StepRefused
 from znoded.migrate.in_place.steps import Cluster
-from znoded.net.reactor_types import Reactor
-from znoded.net.tls import TlsFilesError
-from znoded.net.wall_clock import wall_ms
+from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.tls.contexts import TlsFilesError
 from znoded.server.availability import Availability
 from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import set_board

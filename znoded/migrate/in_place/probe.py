@@ -14,7 +14,7 @@ from znoded.config import parse
 from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.steps import Listens
-from znoded.net.tls import make_contexts
+from znoded.net.tls.contexts import make_contexts
 from znoded.status.process import release_text
 
 TIMEOUT_S = 3

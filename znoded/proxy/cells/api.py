@@ -22,8 +22,8 @@ from znoded.api.sessions import has_ended, is_issued, is_open
 from znoded.api.site import ApiSite
 from znoded.http.reads import READ_LANE
 from znoded.metrics.metric import Metric
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduled import scheduled
+from znoded.net.reactor.scheduled import scheduled
+from znoded.net.reactor.types import Reactor
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Unplaced, maybe_in
 from znoded.proxy.cells.router import Router

@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
-from znoded.net.distinguished_name import subject_of
-from znoded.net.printed_names import attributes_of, decode_name, readings
+from znoded.net.tls.distinguished_name import subject_of
+from znoded.net.tls.printed_names import attributes_of, decode_name, readings
 
 
 class Target(NamedTuple):

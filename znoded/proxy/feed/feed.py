@@ -11,8 +11,8 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.jute.primitives import LONG
-from znoded.net.call_soon import call_soon_of
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.call_soon import call_soon_of
+from znoded.net.reactor.types import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Backlog
 from znoded.proxy.feed.downstream import Downstream

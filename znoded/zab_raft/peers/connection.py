@@ -15,7 +15,7 @@ from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
 from znoded.net.bulk_transfer import allow_bulk, fit_reads
 from znoded.net.push import push
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 from znoded.net.socket_options import detect_dead_peer, retransmit_quickly, tcp_socket_of
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
 from znoded.zab_raft.peers.outlet import Outlet

@@ -11,8 +11,8 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from znoded.net.certificate_hosts import host_names, names_host
 from znoded.net.rate_limited_log import printable
+from znoded.net.tls.certificate_hosts import host_names, names_host
 from znoded.zab_raft.peers.identity import Identity, is_pinned
 
 SETTING = "cluster.tls.verify_hosts"

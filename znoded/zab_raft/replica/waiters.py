@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred, succeed
 
-from znoded.net.call_soon import call_soon_of
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.call_soon import call_soon_of
+from znoded.net.reactor.types import Reactor
 
 
 class Waiters:

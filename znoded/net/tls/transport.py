@@ -19,10 +19,10 @@ from zope.interface import implementer
 from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduler import scheduler_of
-from znoded.net.tls import TlsConnection, explained
-from znoded.net.tls_records import Records, UnwantedRequestError
+from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.reactor.types import Reactor
+from znoded.net.tls.contexts import TlsConnection, explained
+from znoded.net.tls.records import Records, UnwantedRequestError
 
 #: A connection that sends more before it is answered does not wait in the handshake queue.
 HELLO_BYTES_MOST = 32 * 1024

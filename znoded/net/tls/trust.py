@@ -11,8 +11,8 @@ from cryptography.x509 import Certificate
 from OpenSSL import SSL, crypto
 from OpenSSL._util import lib
 
-from znoded.net.distinguished_name import subject_of, subject_rfc2253
-from znoded.net.revocation import DistributionPoints, RevocationList, why_refused
+from znoded.net.tls.distinguished_name import subject_of, subject_rfc2253
+from znoded.net.tls.revocation import DistributionPoints, RevocationList, why_refused
 
 UNTRUSTED = "is not signed by a trusted CA"
 #: OpenSSL's usual verification errors, by their numbers.

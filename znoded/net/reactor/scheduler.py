@@ -13,8 +13,8 @@ from typing import Any, cast
 
 from twisted.logger import Logger
 
-from znoded.net.call_soon import call_soon_of
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.call_soon import call_soon_of
+from znoded.net.reactor.types import Reactor
 
 #: For the work that arrives in one turn.
 BUDGET_S = 0.02

@@ -13,8 +13,8 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-from znoded.net.der import Element, elements
-from znoded.net.distinguished_name import KEYWORDS
+from znoded.net.tls.der import Element, elements
+from znoded.net.tls.distinguished_name import KEYWORDS
 
 #: The parts in the order of the certificate, each with its attribute types and values.
 Name = tuple[frozenset[tuple[str, str]], ...]

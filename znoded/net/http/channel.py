@@ -19,9 +19,9 @@ from twisted.web.http import HTTPChannel
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
-from znoded.net.http_target import InvalidTarget, parse_target
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduler import scheduler_of
+from znoded.net.http.target import InvalidTarget, parse_target
+from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.reactor.types import Reactor
 
 log = Logger()
 

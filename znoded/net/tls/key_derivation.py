@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Iterable
 
-from znoded.net.der import CONSTRUCTED, Element, elements
+from znoded.net.tls.der import CONSTRUCTED, Element, elements
 
 #: For all of a file. Java allows 5 million each for a store's checksum, its certificates and a key.
 MAX_ITERATIONS = 15_000_000

@@ -9,7 +9,7 @@ from itertools import cycle, islice
 from cryptography.hazmat.decrepit.ciphers.algorithms import TripleDES
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from znoded.net.der import Element
+from znoded.net.tls.der import Element
 
 _PBES2, _PBKDF2 = "1.2.840.113549.1.5.13", "1.2.840.113549.1.5.12"
 _TRIPLE_DES, _RC2_128, _RC2_40 = (f"1.2.840.113549.1.12.1.{number}" for number in (3, 5, 6))

@@ -19,9 +19,9 @@ from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certifi
 from twisted.logger import Logger
 
 from znoded.input_files import read_pem_or_der, read_text
-from znoded.net import pkcs12_bags
-from znoded.net.der import elements
-from znoded.net.key_derivation import check_iterations
+from znoded.net.tls import pkcs12_bags
+from znoded.net.tls.der import elements
+from znoded.net.tls.key_derivation import check_iterations
 
 MAX_PASSWORD_BYTES = 4096
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from znoded.net.der import Element, elements
-from znoded.net.key_derivation import count_of, iterations_in
-from znoded.net.pkcs12_ciphers import decrypt
+from znoded.net.tls.der import Element, elements
+from znoded.net.tls.key_derivation import count_of, iterations_in
+from znoded.net.tls.pkcs12_ciphers import decrypt
 
 _DATA, _ENCRYPTED_DATA = "1.2.840.113549.1.7.1", "1.2.840.113549.1.7.6"
 _KEY_BAG, _ENCRYPTED_KEY_BAG, _CERTIFICATE_BAG = (f"1.2.840.113549.1.12.10.1.{number}" for number in (1, 2, 3))

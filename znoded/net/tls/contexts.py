@@ -22,10 +22,11 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSS
 from zope.interface import implementer
 
 from znoded.input_files import read_pem_or_der
-from znoded.net.distinguished_name import subject_rfc2253
-from znoded.net.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
-from znoded.net.key_derivation import check_pem_keys
-from znoded.net.key_stores import (
+from znoded.net.reloaded import Reloaded
+from znoded.net.tls.distinguished_name import subject_rfc2253
+from znoded.net.tls.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
+from znoded.net.tls.key_derivation import check_pem_keys
+from znoded.net.tls.key_stores import (
     KeyEntry,
     Password,
     TlsFilesError,
@@ -35,9 +36,8 @@ from znoded.net.key_stores import (
     pem_certificates,
     with_password,
 )
-from znoded.net.reloaded import Reloaded
-from znoded.net.revocation import DistributionPoints, read_lists
-from znoded.net.trust import TlsConnection, Trust
+from znoded.net.tls.revocation import DistributionPoints, read_lists
+from znoded.net.tls.trust import TlsConnection, Trust
 
 __all__ = [
     "CIPHERS", "ReloadingContext", "TlsConnection", "TlsFilesError", "TlsSettings", "explained", "make_contexts",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from cryptography.x509 import Certificate
 
-from znoded.net.der import Element, elements
+from znoded.net.tls.der import Element, elements
 
 #: The attribute types that RFC 2253 gives a keyword; Java writes all others as dotted numbers.
 KEYWORDS = {

@@ -24,7 +24,7 @@ def has_epoll() -> bool:
 
 def _best_reactor() -> Any:
     if sys.platform == "linux" and has_epoll():
-        from znoded.net.lean_reactor import LeanReactor
+        from znoded.net.reactor.lean import LeanReactor
 
         return LeanReactor()
     if hasattr(select, "poll"):

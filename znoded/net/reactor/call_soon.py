@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
 
 
 def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:

@@ -14,9 +14,9 @@ from twisted.internet.process import reapProcessHandlers
 from twisted.internet.task import LoopingCall
 from twisted.logger import ILogObserver, Logger, textFileLogObserver
 
-from znoded.net.json_log import JsonFileObserver, JsonSyslogObserver
-from znoded.net.log_file import LogFile
-from znoded.net.reactor_types import Reactor
+from znoded.net.reactor.types import Reactor
+from znoded.process.json_log import JsonFileObserver, JsonSyslogObserver
+from znoded.process.log_file import LogFile
 
 DEFAULT_PID_FILE = "twistd.pid"
 DEFAULT_LOG_FILE = "twistd.log"

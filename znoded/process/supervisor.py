@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogPublisher
 
-from znoded.net.exit import GRACE_S, STOP_LIMIT_S
+from znoded.process.exit import GRACE_S, STOP_LIMIT_S
 
 NOTIFY_TIMEOUT_S = 1.0
 STDERR = 2

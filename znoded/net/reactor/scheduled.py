@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 
-from znoded.net.reactor_types import Reactor
-from znoded.net.scheduler import scheduler_of
+from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.reactor.types import Reactor
 
 T = TypeVar("T")
 

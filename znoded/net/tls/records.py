@@ -13,7 +13,7 @@ from typing import Any
 from OpenSSL import SSL
 from OpenSSL._util import ffi, lib
 
-from znoded.net.trust import TlsConnection
+from znoded.net.tls.trust import TlsConnection
 
 LENGTH_BYTES = 4
 #: The most plaintext that a record holds.

@@ -1,0 +1,1 @@
+"""HTTP connections with limits, below the admin router and the HTTP API."""

@@ -1,0 +1,1 @@
+"""The reactor: which one runs, its types, and how work shares its iterations."""

@@ -1,0 +1,1 @@
+"""TLS: contexts, key stores, certificate checks and the transport."""
