@@ -19,7 +19,7 @@ from tests.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.metrics.histogram import Histogram
 from znoded.process.json_log import json_line
-from znoded.server.expiry_log import ADDRESSES, addresses_in
+from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
 from znoded.status.slow_log import Measured, SlowLog
 from znoded.tree.commands import HEAD
 from znoded.zab_raft.peers.wire import FrameKind

@@ -9,8 +9,8 @@ from tests.server.harness import Client, House, create, get_children, get_data, 
 from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S
-from znoded.server import pipeline
 from znoded.server.connection import QUEUED_BYTES
+from znoded.server.requests import pipeline
 from znoded.tree.child_lists import ChildLists
 
 #: What each list that is not cached, count and four-letter word takes.

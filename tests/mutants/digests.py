@@ -33,6 +33,6 @@ MUTANTS = [
     ),
     Mutant("diverged-proxy-keeps-its-clients", "daemon/proxy.py", "front_end.disown_answers()", "pass"),
     Mutant("old-proxy-is-sent-digests", "proxy/feed/feed.py", "if self.state.tree.level >= Level.SAFETY:", "if True:"),
-    Mutant("alarm-is-sent-to-old-members", "server/alarms.py", "self._tree.level >= Level.SAFETY and ", ""),
-    Mutant("alarm-is-not-proposed-again", "server/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),
+    Mutant("alarm-is-sent-to-old-members", "server/monitors/alarms.py", "self._tree.level >= Level.SAFETY and ", ""),
+    Mutant("alarm-is-not-proposed-again", "server/monitors/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),
 ]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-LEASES = "server/leases.py"
-EXPIRY = "server/expiry.py"
-OUTAGES = "server/outages.py"
+LEASES = "server/sessions/leases.py"
+EXPIRY = "server/sessions/expiry.py"
+OUTAGES = "server/sessions/outages.py"
 REPORT_LINK = "proxy/report_link.py"
 
 MUTANTS = [
@@ -19,18 +19,20 @@ MUTANTS = [
     Mutant("confirmation-covers-later-reports", LEASES, "if report[0] > number", "if report[0] > number + 1"),
     Mutant("new-connection-is-not-reported", LEASES, "self._heard.add(live.session_id)", "pass"),
     Mutant("silent-client-stays-connected", LEASES, "self._silence.watch(live)", "pass"),
-    Mutant("paused-process-answers-pings", "server/pipeline.py", "self._leases.enforce()", "pass"),
-    Mutant("late-ping-is-answered-at-once", "server/pipeline.py", "> live.timeout_ms >> 1", "> live.timeout_ms"),
+    Mutant("paused-process-answers-pings", "server/requests/pipeline.py", "self._leases.enforce()", "pass"),
+    Mutant(
+        "late-ping-is-answered-at-once", "server/requests/pipeline.py", "> live.timeout_ms >> 1", "> live.timeout_ms"
+    ),
     Mutant(
         "late-handshake-is-answered",
         "server/handshake.py",
         "admit(connection, live):",
         "admit(connection, live) and False:",
     ),
-    Mutant("late-attach-gains-time", "server/sessions.py", "if live.former is None:", "if True:"),
-    Mutant("old-confirmation-gains-time", "server/pipeline.py", " or held_s * 2000 > live.timeout_ms", ""),
+    Mutant("late-attach-gains-time", "server/sessions/live.py", "if live.former is None:", "if True:"),
+    Mutant("old-confirmation-gains-time", "server/requests/pipeline.py", " or held_s * 2000 > live.timeout_ms", ""),
     Mutant("follower-takes-reports", "member/heard_sessions.py", "if not self._sessions.leads():", "if False:"),
-    Mutant("unconfirmed-member-takes-clients", "server/leader_monitor.py", " and is_answered:", ":"),
+    Mutant("unconfirmed-member-takes-clients", "server/monitors/leader.py", " and is_answered:", ":"),
     Mutant("later-outages-count-as-silence", OUTAGES, "if start_ms < timed_out_ms:", "if False:"),
     Mutant("slow-disk-stops-every-clock", OUTAGES, "end_ms - start_ms - counted_ms", "end_ms - start_ms"),
     Mutant("unconfirmed-reads-are-no-outage", EXPIRY, " - self._leases.unconfirmed_ms", ""),
@@ -53,5 +55,5 @@ SIMULATED = [
         "connection.abort()",
     ),
     Mutant("full-disk-is-no-outage", EXPIRY, "if backend.writable and (", "if ("),
-    Mutant("late-ping-gains-time", "server/sessions.py", "if not (is_late and", "if not (False and"),
+    Mutant("late-ping-gains-time", "server/sessions/live.py", "if not (is_late and", "if not (False and"),
 ]

@@ -36,7 +36,7 @@ MUTANTS = [
 ]
 #: The simulator has to notice these.
 SIMULATED = [
-    Mutant("slow-expiry-closes-all-connections", "server/leader_monitor.py", " + self._disk_slack_ms()", ""),
+    Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
     Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
     Mutant("full-disk-takes-the-leadership", ELECTIONS, " or raft_id in self._disk_faults", ""),
     Mutant("slow-disks-are-a-stall", HEALTH, " + node.raft.pace.slack_ticks", ""),

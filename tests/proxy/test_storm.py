@@ -3,7 +3,7 @@
 import pytest
 
 from tests.server.harness import Client, set_data
-from znoded.server.resumes import STORM_WAITING
+from znoded.server.sessions.resumes import STORM_WAITING
 
 A, B = "a:1", "b:1"
 KEYS = {"limits.connections_per_address": 0}

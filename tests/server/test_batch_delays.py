@@ -11,7 +11,7 @@ from tests.server.test_cell_member import FollowersHouse
 from znoded.config import parse
 from znoded.member.replication import cell_options
 from znoded.metrics.metric import monitor_values
-from znoded.server import read_coalescing
+from znoded.server.requests import read_coalescing
 
 
 @pytest.fixture

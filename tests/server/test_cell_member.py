@@ -21,9 +21,9 @@ from znoded.jute.stat import STAT
 from znoded.member.membership import configured_roster
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.batch_policy import BatchPolicy
-from znoded.server import read_coalescing as moderation
-from znoded.server.read_coalescing import CROWD_CONNECTIONS
-from znoded.server.readiness import PROBE_TIMEOUT_S
+from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
+from znoded.server.requests import read_coalescing as moderation
+from znoded.server.requests.read_coalescing import CROWD_CONNECTIONS
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term

@@ -9,7 +9,7 @@ from tests.server.harness import House, close, create, get_children, get_data, p
 from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values
-from znoded.server import delivery
+from znoded.server.delivery import delivery
 
 
 def monitor(house: House) -> dict[str, int | float | str]:

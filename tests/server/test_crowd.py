@@ -16,9 +16,9 @@ from tests.server.test_polling import connected
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op, Perm
 from znoded.net.sender import DirectSender
-from znoded.server import delivery
 from znoded.server.connection import SMALL_OUTPUT_BYTES
-from znoded.server.delivery import CROWD_WATCHERS
+from znoded.server.delivery import delivery
+from znoded.server.delivery.delivery import CROWD_WATCHERS
 
 CREATED, CHANGED, CHILDREN_CHANGED = (-1, 1), (-1, 3), (-1, 4)
 #: Sent behind all else, so that a test knows without waiting that nothing more comes.

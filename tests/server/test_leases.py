@@ -5,8 +5,8 @@ import pytest
 from tests.server.harness import exists, ping
 from tests.server.test_cell_member import FollowersHouse
 from znoded.daemon.front_end import FrontEnd
-from znoded.server.leases import MAX_OUTSTANDING, SLACK_MS
-from znoded.server.session_reports import report_of, sessions_in
+from znoded.server.sessions.leases import MAX_OUTSTANDING, SLACK_MS
+from znoded.server.sessions.reports import report_of, sessions_in
 from znoded.tree.proposals import attach_session
 from znoded.tree.sessions import next_attach
 from znoded.zab_raft.peers.wire import FrameKind

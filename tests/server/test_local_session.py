@@ -10,8 +10,8 @@ from twisted.python.failure import Failure
 
 from tests.server.harness import House
 from znoded.jute.primitives import Reader
-from znoded.server import local_session
-from znoded.server.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
+from znoded.server.sessions import local_session
+from znoded.server.sessions.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
 from znoded.tree.commands import encode_identities
 from znoded.tree.txn_records import Kind, TxnOp, TxnReply, TxnRequest
 

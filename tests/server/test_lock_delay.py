@@ -16,7 +16,7 @@ from tests.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from znoded.member.flows import flow_of, weight_of
-from znoded.server import housekeeping
+from znoded.server.monitors import housekeeping
 from znoded.tree.proposals import expire_session
 from znoded.zab_raft.replica.own_proposals import OwnProposals
 from znoded.zab_raft.replica.throttle import Throttle

@@ -9,7 +9,7 @@ from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, House, create, exists, get_children
 from tests.server.tenants import TenantHouse, identity
 from znoded.jute.ops import Op, Perm
-from znoded.server import delivery, notifications
+from znoded.server.delivery import delivery, notifications
 
 PERSISTENT, RECURSIVE = 0, 1
 ANNS_ACL = i4(2) + i4(Perm.READ) + string(b"digest") + string(identity("ann").removeprefix("digest:").encode())

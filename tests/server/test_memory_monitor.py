@@ -12,7 +12,7 @@ from znoded.daemon.worker import _as_worker
 from znoded.member.replication import cell_options
 from znoded.member.tree_machine import TreeMachine
 from znoded.process.memory import MemoryLimit
-from znoded.server.memory_monitor import INTERVAL_S, MemoryMonitor
+from znoded.server.monitors.memory import INTERVAL_S, MemoryMonitor
 from znoded.server.state import tree_options
 from znoded.tree.tables import NODES
 from znoded.tree.tree import Tree

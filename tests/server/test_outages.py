@@ -4,7 +4,7 @@ import pytest
 
 from tests.server.harness import HandReplica, House
 from tests.server.test_leases import Follower
-from znoded.server.outages import MAX_OUTAGES, Outages
+from znoded.server.sessions.outages import MAX_OUTAGES, Outages
 from znoded.tree.proposals import sweep_node
 from znoded.tree.sessions import session_password
 

@@ -2,7 +2,7 @@
 
 from tests.server.harness import ping
 from tests.server.test_leases import PONG, Follower
-from znoded.server.sessions import SessionTracker
+from znoded.server.sessions.live import SessionTracker
 
 
 def test_a_silent_client_of_a_follower_is_disconnected_in_time_despite_a_pause(monkeypatch):

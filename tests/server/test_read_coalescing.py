@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
-from znoded.server import read_coalescing as coalescer
-from znoded.server.read_coalescing import (
+from znoded.server.requests import read_coalescing as coalescer
+from znoded.server.requests.read_coalescing import (
     CROWD_CONNECTIONS,
     CROWD_LEFT_S,
     CROWD_WITHIN_S,

@@ -9,7 +9,7 @@ import pytest
 
 from tests.server.harness import Client, House, close, get_data, ping
 from znoded.server.metrics import batching_metrics
-from znoded.server.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, ReadGate
+from znoded.server.requests.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, ReadGate
 
 
 class GatedHouse(House):

@@ -13,11 +13,11 @@ from tests.server.test_cell_member import FollowersHouse
 from tests.server.test_polling import connected
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values
-from znoded.server import new_sessions
-from znoded.server.expiry_log import ADDRESSES, addresses_in
 from znoded.server.limiter import STORM_OUTSTANDING
-from znoded.server.resumes import STORM_ATTACHES, STORM_WAITING
-from znoded.server.session_reports import sessions_in
+from znoded.server.sessions import new_sessions
+from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
+from znoded.server.sessions.reports import sessions_in
+from znoded.server.sessions.resumes import STORM_ATTACHES, STORM_WAITING
 from znoded.tree.commands import ATTACH, HEAD
 from znoded.tree.proposals import attach_session, new_term
 from znoded.tree.sessions import next_attach

@@ -12,8 +12,8 @@ from tests.server import harness
 from tests.server.harness import Client, HandReplica, House, close, create, ping, set_data
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.server.expiry import HEARING_S
-from znoded.server.outages import Outages
+from znoded.server.sessions.expiry import HEARING_S
+from znoded.server.sessions.outages import Outages
 from znoded.tree.commands import HEAD, encode_command
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.server.sessions import SessionTracker
+from znoded.server.sessions.live import SessionTracker
 
 TICK_MS = 1000
 

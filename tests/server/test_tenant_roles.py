@@ -18,8 +18,8 @@ from tests.server.tenants import POLICIES, TenantHouse, identity
 from znoded.api.schema import DOCUMENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.server.answers import Answers
 from znoded.server.connection import WRITES
+from znoded.server.requests.answers import Answers
 from znoded.status.commands import BY_NAME
 
 R, W, A = 1, 2, 3

@@ -20,7 +20,7 @@ from tests.server.harness import create, get_data, ping, set_data
 from tests.server_process import ServerProcess, free_port
 from tests.support.codec import GET_DATA, connect_request, data_of, event_of, path_body, reply_of
 from tests.support.socket_client import ANSWER_TIMEOUT_S, Wire
-from znoded.server.delivery import CROWD_WATCHERS
+from znoded.server.delivery.delivery import CROWD_WATCHERS
 
 LARGE = bytes(range(250)) * 4_000
 VERSIONS = [SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION]

@@ -6,8 +6,8 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.server.harness import House, create, set_data
 from znoded.jute.errors import ErrorCode
 from znoded.metrics.metric import monitor_values
-from znoded.server import tree_monitor
-from znoded.server.tree_monitor import REPEAT_MS, SEQUENCE_WARNING, TreeMonitor
+from znoded.server.monitors import tree as tree_monitor
+from znoded.server.monitors.tree import REPEAT_MS, SEQUENCE_WARNING, TreeMonitor
 from znoded.status.prometheus import ZooKeeperCollector
 from znoded.tree.tables import take_everything
 

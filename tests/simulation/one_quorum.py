@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from tests.simulation.blocked_streams import MAX_FRAME_BYTES
 from tests.simulation.readiness import Probes
 from znoded.jute.ops import Op
-from znoded.server.local_session import LocalSession
+from znoded.server.sessions.local_session import LocalSession
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

@@ -26,14 +26,15 @@ from znoded.daemon.front_end import FrontEnd
 from znoded.member.heard_sessions import HeardSessions
 from znoded.member.leadership import Leadership
 from znoded.net.reactor.wall_clock import wall_ms
-from znoded.server import pipeline, set_watches
-from znoded.server.delivery import Delivery
-from znoded.server.expiry import SessionExpiry
-from znoded.server.flusher import Flusher
+from znoded.server.delivery import set_watches
+from znoded.server.delivery.delivery import Delivery
+from znoded.server.delivery.flusher import Flusher
 from znoded.server.handshake import Handshake
-from znoded.server.outages import Outages
-from znoded.server.pipeline import Pipeline
-from znoded.server.sessions import SessionTracker
+from znoded.server.requests import pipeline
+from znoded.server.requests.pipeline import Pipeline
+from znoded.server.sessions.expiry import SessionExpiry
+from znoded.server.sessions.live import SessionTracker
+from znoded.server.sessions.outages import Outages
 from znoded.tree.ages import Ages
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.tree import Tree

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.reference import Step
 from tests.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import require
-from znoded.server.session_reports import REPORTS_PER_TICK
+from znoded.server.sessions.reports import REPORTS_PER_TICK
 from znoded.tree.commands import HEAD
 
 if TYPE_CHECKING:

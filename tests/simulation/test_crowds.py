@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.simulation import run
-from znoded.server import read_gate
+from znoded.server.requests import read_gate
 from znoded.zab_raft.replica import coalescing as crowd
 from znoded.zab_raft.replica import group_commit as gathering
 from znoded.zab_raft.replica import ready_loop

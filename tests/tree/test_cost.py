@@ -36,7 +36,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op, WatcherType
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_strings, encode_ustring
 from znoded.jute.records import Acl, PathWatchRequest, ReconfigRequest
-from znoded.server.set_watches import TreeAsSeen
+from znoded.server.delivery.set_watches import TreeAsSeen
 from znoded.tree import acl, alarms, indexes, memory, proposals, reads
 from znoded.tree.acl import SUPER
 from znoded.tree.commands import DECIDED_RECONFIG, HEAD, TXN

@@ -5,7 +5,7 @@ from __future__ import annotations
 from znoded.http.errors import disk_full, outcome_unknown
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
-from znoded.server.alarms import Alarms
+from znoded.server.monitors.alarms import Alarms
 from znoded.tree.alarms import Alarm
 
 

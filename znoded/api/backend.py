@@ -17,9 +17,9 @@ from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend as Log
 from znoded.server.limiter import Limiter
-from znoded.server.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
+from znoded.server.sessions.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
+from znoded.server.sessions.unconnected import UnconnectedSessions
 from znoded.server.state import ServerState
-from znoded.server.unconnected import UnconnectedSessions
 from znoded.tree.acl import Identities
 from znoded.tree.commands import encode_identities
 from znoded.tree.history.history import History

@@ -25,7 +25,7 @@ from znoded.proxy.feed.listener import listen_for_proxies
 from znoded.proxy.workers.pool import Pool
 from znoded.server.drain import Drainable
 from znoded.server.listeners import Listeners
-from znoded.server.memory_monitor import MemoryMonitor
+from znoded.server.monitors.memory import MemoryMonitor
 from znoded.status.four_letter_words import Words
 from znoded.status.process import garbage_metrics
 from znoded.status.server_status import ServerStatus

@@ -28,36 +28,36 @@ from znoded.proxy.feed.feed import Feed, takes_proxies
 from znoded.proxy.feed.metrics import feed_metrics
 from znoded.server import metrics
 from znoded.server.admission import Occupancy
-from znoded.server.alarms import Alarms
-from znoded.server.answers import Answers
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, ClientConnection, Received
 from znoded.server.connections import Connections
-from znoded.server.delivery import Delivery
+from znoded.server.delivery.delivery import Delivery
+from znoded.server.delivery.flusher import Flusher
+from znoded.server.delivery.receipts import Receipts
 from znoded.server.drain import Drainable, drain_before_stop
-from znoded.server.expiry import SessionExpiry
-from znoded.server.expiry_log import ExpiryLog
-from znoded.server.flusher import Flusher
 from znoded.server.handshake import Handshake, new_mark
-from znoded.server.housekeeping import Housekeeping
-from znoded.server.leader_monitor import LeaderMonitor
-from znoded.server.leases import Leases
 from znoded.server.limiter import Limiter
 from znoded.server.listeners import Listeners
+from znoded.server.monitors.alarms import Alarms
+from znoded.server.monitors.housekeeping import Housekeeping
+from znoded.server.monitors.leader import LeaderMonitor
 from znoded.server.namespace_metrics import namespace_metrics
-from znoded.server.new_sessions import OpenSession
-from znoded.server.pipeline import Pipeline
-from znoded.server.read_coalescing import ReadCoalescer
-from znoded.server.read_gate import ReadGate
-from znoded.server.receipts import Receipts
-from znoded.server.request_queue import RequestQueue
-from znoded.server.resumes import Resumes
-from znoded.server.session_reports import report_interval_ms
+from znoded.server.requests.answers import Answers
+from znoded.server.requests.pipeline import Pipeline
+from znoded.server.requests.queue import RequestQueue
+from znoded.server.requests.read_coalescing import ReadCoalescer
+from znoded.server.requests.read_gate import ReadGate
+from znoded.server.sessions.expiry import SessionExpiry
+from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.new_sessions import OpenSession
+from znoded.server.sessions.reports import report_interval_ms
+from znoded.server.sessions.resumes import Resumes
+from znoded.server.sessions.unconnected import UnconnectedSessions
 from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
-from znoded.server.unconnected import UnconnectedSessions
 from znoded.server.unread_output import UnreadOutput
 from znoded.status.clients import Clients
 from znoded.status.cluster_survey import ClusterSurvey, Neighbour

@@ -59,8 +59,8 @@ from znoded.net.reactor.types import Reactor
 from znoded.proxy.feed.cluster_proxies import ClusterProxies
 from znoded.server.availability import Availability
 from znoded.server.listeners import Listeners
-from znoded.server.new_sessions import propose_session
-from znoded.server.session_reports import report_interval_ms
+from znoded.server.sessions.new_sessions import propose_session
+from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.status.four_letter_words import Words
 from znoded.status.slow_log import measured_at

@@ -8,7 +8,7 @@ from znoded.api.backend import Backend
 from znoded.api.waiting import PATIENCE_S, Waiting
 from znoded.daemon.front_end import FrontEnd
 from znoded.http.reads import Reads
-from znoded.server.local_session import LocalSession
+from znoded.server.sessions.local_session import LocalSession
 from znoded.tenants.api_rules import ApiRules
 
 

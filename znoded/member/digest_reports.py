@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from znoded.proxy.feed.feed import Feed
-from znoded.server.alarms import Alarms
+from znoded.server.monitors.alarms import Alarms
 
 
 class DigestReports:

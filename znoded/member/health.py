@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from znoded.net.reactor.types import Reactor
 from znoded.server.availability import DRAINING, Availability
-from znoded.server.readiness import PROBE_TIMEOUT_S, Readiness
+from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
 from znoded.zab_raft.replica.replica import Replica
 
 NOT_SERVING = "the member is starting or stopping"

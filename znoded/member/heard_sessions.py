@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from znoded.server.expiry_log import ADDRESSES, ReportedAddresses
-from znoded.server.session_reports import sessions_in
-from znoded.server.sessions import SessionTracker
+from znoded.server.sessions.expiry_log import ADDRESSES, ReportedAddresses
+from znoded.server.sessions.live import SessionTracker
+from znoded.server.sessions.reports import sessions_in
 
 
 class HeardSessions:

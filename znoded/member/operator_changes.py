@@ -16,7 +16,7 @@ from znoded.member.membership import check_members
 from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import Host
-from znoded.server.local_session import LocalSession, NotWritten, OutcomeUnknown
+from znoded.server.sessions.local_session import LocalSession, NotWritten, OutcomeUnknown
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER, Identity
 from znoded.tree.commands import encode_identities

@@ -9,7 +9,7 @@ from znoded.net.reactor.types import Reactor
 from znoded.proxy.upstream import Upstream
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.connection import NEW
-from znoded.server.readiness import PROBE_TIMEOUT_S, Readiness
+from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
 from znoded.server.state import ServerState
 
 log = Logger()

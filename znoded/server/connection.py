@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from znoded.config import Config, Limits
     from znoded.jute.errors import ErrorCode
     from znoded.server.admission import Admission
-    from znoded.server.flusher import Flusher
-    from znoded.server.receipts import Listener
-    from znoded.server.sessions import LiveSession
+    from znoded.server.delivery.flusher import Flusher
+    from znoded.server.delivery.receipts import Listener
+    from znoded.server.sessions.live import LiveSession
     from znoded.tree.acl import Identity
 
     #: A request that waits for its turn: its xid, who answers it, its record. A write that is in the log has no one to

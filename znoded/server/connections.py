@@ -7,12 +7,12 @@ from collections.abc import Callable
 from znoded.config import Config, Limits
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection, Received
-from znoded.server.delivery import Delivery
-from znoded.server.expiry_log import ExpiryLog
-from znoded.server.flusher import Flusher
+from znoded.server.delivery.delivery import Delivery
+from znoded.server.delivery.flusher import Flusher
 from znoded.server.handshake import Handshake
 from znoded.server.limiter import Limiter
-from znoded.server.pipeline import Pipeline
+from znoded.server.requests.pipeline import Pipeline
+from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
 

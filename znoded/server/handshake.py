@@ -23,15 +23,15 @@ from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.cluster_probe import answer_to
 from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
-from znoded.server.expiry_log import ExpiryLog
-from znoded.server.flusher import Flusher
-from znoded.server.leases import Leases
+from znoded.server.delivery.flusher import Flusher
 from znoded.server.limiter import Limiter
-from znoded.server.new_sessions import NewSessions, OpenSession
-from znoded.server.read_gate import ReadGate
 from znoded.server.replies import connect_frame
-from znoded.server.resumes import Resumes
-from znoded.server.sessions import LiveSession
+from znoded.server.requests.read_gate import ReadGate
+from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
+from znoded.server.sessions.new_sessions import NewSessions, OpenSession
+from znoded.server.sessions.resumes import Resumes
 from znoded.server.state import ServerState
 from znoded.status.four_letter_words import Words
 from znoded.tree.proposals import attach_session

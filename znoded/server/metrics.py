@@ -11,13 +11,13 @@ from znoded.config.fields import OnProxy, declared_as
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission
-from znoded.server.alarms import Alarms
 from znoded.server.handshake import Handshake
-from znoded.server.leases import Leases
-from znoded.server.read_coalescing import ReadCoalescer
-from znoded.server.read_gate import ReadGate
-from znoded.server.resumes import Resumes
-from znoded.server.sessions import SessionTracker
+from znoded.server.monitors.alarms import Alarms
+from znoded.server.requests.read_coalescing import ReadCoalescer
+from znoded.server.requests.read_gate import ReadGate
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import SessionTracker
+from znoded.server.sessions.resumes import Resumes
 from znoded.status.server_status import node_count
 from znoded.status.stats import ServerStats
 from znoded.tree import memory

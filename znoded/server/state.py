@@ -12,7 +12,7 @@ from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.admission import Admission, Occupancy
 from znoded.server.connection import ClientConnection
-from znoded.server.sessions import SessionTracker
+from znoded.server.sessions.live import SessionTracker
 from znoded.status.load.observer import Load
 from znoded.status.stats import ServerStats
 from znoded.tree.options import TreeOptions

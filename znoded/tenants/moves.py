@@ -17,8 +17,8 @@ from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.flusher import Flusher
-from znoded.server.moved_watches import end_clients
+from znoded.server.delivery.flusher import Flusher
+from znoded.server.delivery.moved_watches import end_clients
 from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES

@@ -19,7 +19,7 @@ from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import UNKNOWN, Kind, Position, ProxyStatus
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
-from znoded.server.new_sessions import OpenSession
+from znoded.server.sessions.new_sessions import OpenSession
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import ClusterSurvey, Neighbour
 from znoded.tenants.tenancy import from_sender

@@ -14,9 +14,9 @@ from twisted.logger import Logger
 from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection
-from znoded.server.leases import Leases
-from znoded.server.session_reports import report_interval_ms
-from znoded.server.sessions import LiveSession
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
+from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 
 #: A storm is so many resumes that wait here, or so many sessions attached in the cluster within `STORM_WINDOW_S`.

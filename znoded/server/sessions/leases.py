@@ -26,9 +26,9 @@ from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.types import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.session_reports import REPORT_MS_LEAST, report_of
-from znoded.server.sessions import LiveSession, SessionTracker
-from znoded.server.silence import SilenceTimer
+from znoded.server.sessions.live import LiveSession, SessionTracker
+from znoded.server.sessions.reports import REPORT_MS_LEAST, report_of
+from znoded.server.sessions.silence import SilenceTimer
 
 #: For timeouts so short that the regular reports could not renew half of them.
 MIN_LEASE_MS = 4 * REPORT_MS_LEAST

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from znoded.net.reactor.types import Reactor
-from znoded.server.sessions import LiveSession
+from znoded.server.sessions.live import LiveSession
 
 #: Sessions that fall silent within so long share a timer.
 SLOT_MS = 50

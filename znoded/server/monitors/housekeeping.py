@@ -12,8 +12,8 @@ from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.limiter import Limiter
+from znoded.server.monitors.tree import TreeMonitor
 from znoded.server.state import ServerState
-from znoded.server.tree_monitor import TreeMonitor
 from znoded.tree.ages import SKEW_MS, Ages
 from znoded.tree.lock_delay import Delays
 from znoded.tree.proposals import sweep_node

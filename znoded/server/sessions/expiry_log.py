@@ -17,7 +17,7 @@ from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.types import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.sessions import LiveSession, SessionTracker
+from znoded.server.sessions.live import LiveSession, SessionTracker
 from znoded.tree.sessions import AT_A_PROXY, attach_member
 from znoded.tree.tree import Tree
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from znoded.jute.errors import ErrorCode
 from znoded.jute.records import SetWatches2Request
 from znoded.server.backend import Backend
+from znoded.server.delivery.moved_watches import end_clients, has_left, missed_arrivals
+from znoded.server.delivery.receipts import Listener
 from znoded.server.limiter import Limiter
-from znoded.server.moved_watches import end_clients, has_left, missed_arrivals
-from znoded.server.receipts import Listener
 from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identity

@@ -11,9 +11,9 @@ from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.reactor.types import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
-from znoded.server.held import HeldPings
-from znoded.server.leases import Leases
-from znoded.server.session_reports import report_interval_ms
+from znoded.server.requests.held import HeldPings
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
 

@@ -17,8 +17,8 @@ from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
-from znoded.server.leases import Leases
-from znoded.server.outages import TIMEOUT_DIVISOR
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.outages import TIMEOUT_DIVISOR
 from znoded.server.state import ServerState
 from znoded.tree.proposals import commit_probe, expire_session
 

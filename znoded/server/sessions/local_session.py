@@ -20,8 +20,8 @@ from znoded.jute.records import ConnectRequest, ConnectResponse
 from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import WRITES, ClientConnection, Host
-from znoded.server.local_transport import LocalTransport
-from znoded.server.pipeline import REQUEST, REQUEST_HEADER_BYTES
+from znoded.server.requests.pipeline import REQUEST, REQUEST_HEADER_BYTES
+from znoded.server.sessions.local_transport import LocalTransport
 from znoded.server.state import ServerState
 from znoded.tree.commands import TXN
 

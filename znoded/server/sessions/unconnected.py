@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from znoded.server.expiry_log import ExpiryLog
 from znoded.server.handshake import Handshake
-from znoded.server.leases import Leases
-from znoded.server.sessions import LiveSession
+from znoded.server.sessions.expiry_log import ExpiryLog
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
 from znoded.server.state import ServerState
 
 

@@ -15,15 +15,15 @@ from operator import attrgetter
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.net.reactor.wall_clock import wall_ms
-from znoded.server.auditor import Auditor
 from znoded.server.availability import Availability
 from znoded.server.connection import OPEN, ClientConnection
-from znoded.server.expiry_log import ExpiryLog
-from znoded.server.flusher import Flusher
+from znoded.server.delivery.auditor import Auditor
+from znoded.server.delivery.flusher import Flusher
+from znoded.server.delivery.notifications import Bundle, bundles, readers
 from znoded.server.handshake import Handshake
-from znoded.server.notifications import Bundle, bundles, readers
-from znoded.server.pipeline import Pipeline
 from znoded.server.replies import NOTIFICATION, REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
+from znoded.server.requests.pipeline import Pipeline
+from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.state import ServerState
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs

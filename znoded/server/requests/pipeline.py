@@ -24,18 +24,18 @@ from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
 from znoded.net.reactor.wall_clock import wall_ms
-from znoded.server.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
-from znoded.server.flusher import Flusher
+from znoded.server.delivery.flusher import Flusher
 from znoded.server.handshake import Handshake
-from znoded.server.leases import Leases
 from znoded.server.limiter import Limiter
-from znoded.server.read_gate import HELD_BYTES_LIMIT, ReadGate
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
-from znoded.server.request_queue import RequestQueue
-from znoded.server.request_rules import GRANTED_ONCE, HELD, Admit
+from znoded.server.requests.answers import CHILD_READS, PATH_READS, Answer, Answers
+from znoded.server.requests.queue import RequestQueue
+from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
+from znoded.server.requests.rules import GRANTED_ONCE, HELD, Admit
+from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX

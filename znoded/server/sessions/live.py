@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from znoded.server.outages import Outages
+from znoded.server.sessions.outages import Outages
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection

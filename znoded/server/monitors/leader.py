@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import State
-from znoded.server.leases import Leases
+from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 
 log = Logger()

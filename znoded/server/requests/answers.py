@@ -22,9 +22,9 @@ from znoded.jute.records import (
 )
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
+from znoded.server.delivery.receipts import Listener, Receipts
+from znoded.server.delivery.set_watches import set_watches
 from znoded.server.limiter import Limiter
-from znoded.server.receipts import Listener, Receipts
-from znoded.server.set_watches import set_watches
 from znoded.server.state import ServerState
 from znoded.tree import reads
 from znoded.tree.reads import EXISTS, Reply, SplitReply, read

@@ -1,0 +1,1 @@
+"""The path of a committed command, from the tree to replies and watch events."""

@@ -1,0 +1,1 @@
+"""Periodic checks of a front end: its leader, its memory, its tree and its readiness."""

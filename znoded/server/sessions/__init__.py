@@ -1,0 +1,1 @@
+"""Sessions: how they open and resume, who was heard when, and when they expire."""
