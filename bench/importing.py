@@ -10,9 +10,9 @@ import time
 from collections.abc import Iterator
 
 from znoded.jute.primitives import encode_buffer
-from znoded.migrate.exporter import write_export
-from znoded.migrate.snapshot import write_snapshot
-from znoded.migrate.state import STORED_STAT
+from znoded.migrate.files.exporter import write_export
+from znoded.migrate.files.snapshot import write_snapshot
+from znoded.migrate.files.state import STORED_STAT
 
 CHILDREN = 1000
 COMMAND = "import sys; from znoded.command import main; sys.exit(main())"

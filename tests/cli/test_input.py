@@ -14,7 +14,7 @@ from tests.server_process import ServerProcess, free_port
 from znoded.cli.znodes.acl_text import entry_text, parse_arguments
 from znoded.cli.znodes.dump_format import BadDump, read_dump
 from znoded.migrate.errors import Corrupt
-from znoded.migrate.snapshot import read_snapshot
+from znoded.migrate.files.snapshot import read_snapshot
 
 DUMP = '{"format": "znoded-dump", "version": 1, "root": "/a", "znodes": [\n{"path": "/a", "value": "é"}\n]}\n'
 

@@ -11,7 +11,7 @@ from tests.config.deployments import DEPLOYMENTS, lay_out, servers
 from znoded.command import main
 from znoded.config import ConfigError, data_warnings, load_toml, load_zoo_cfg, parse
 from znoded.config.checks import listeners
-from znoded.migrate.first_start import needs_import
+from znoded.migrate.files.first_start import needs_import
 from znoded.testing.certificates import make_certificates
 from znoded.zab_raft.storage.directory import DataDirectory
 

@@ -34,12 +34,12 @@ from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn
 from znoded.member.offline_tree import read_stopped
-from znoded.migrate.compression import chunks_of
-from znoded.migrate.convert import to_snapshot, to_tree
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.packets import Kind, PacketReader, encode_packet, encode_sasl
-from znoded.migrate.snapshot import Stream, read_snapshot, read_state
-from znoded.migrate.txn_log import TxnLog
+from znoded.migrate.files.compression import chunks_of
+from znoded.migrate.files.convert import to_snapshot, to_tree
+from znoded.migrate.files.snapshot import Stream, read_snapshot, read_state
+from znoded.migrate.files.txn_log import TxnLog
+from znoded.migrate.live.packets import Kind, PacketReader, encode_packet, encode_sasl
 from znoded.net.tls.contexts import TlsSettings, make_contexts
 from znoded.net.tls.key_stores import Password, TlsFilesError
 from znoded.tree.history.segment import LOOSE_TABLES

@@ -7,8 +7,8 @@ import pytest
 from twisted.logger import capturedLogs
 
 from tests.admin.harness import SUPER, Admin, response
-from znoded.migrate.control import StepRefused
-from znoded.migrate.routes import Migration
+from znoded.migrate.live.control import StepRefused
+from znoded.migrate.live.routes import Migration
 
 
 def download(chunks):

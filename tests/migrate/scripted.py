@@ -20,12 +20,12 @@ from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.txns import decode_txn
-from znoded.migrate.control import Control
-from znoded.migrate.conversation import Conversation
-from znoded.migrate.follower import TICK_MS, Follower
-from znoded.migrate.packets import Kind, PacketReader, encode_packet
-from znoded.migrate.snapshot import write_snapshot
-from znoded.migrate.state import ZooKeeperState
+from znoded.migrate.files.snapshot import write_snapshot
+from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.live.control import Control
+from znoded.migrate.live.conversation import Conversation
+from znoded.migrate.live.follower import TICK_MS, Follower
+from znoded.migrate.live.packets import Kind, PacketReader, encode_packet
 
 LEADER, CLIENT_PORT = "old2:2888", "old1:2181"
 ENSEMBLE = OldEnsemble((OldServer(11, "old1:2888", False, (CLIENT_PORT,)), OldServer(12, LEADER)), tick_ms=2_000)

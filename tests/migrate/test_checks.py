@@ -11,9 +11,9 @@ from tests.jute.factory import i4
 from tests.migrate import files
 from tests.migrate.scripted import CLIENT_PORT, Migrating
 from znoded.jute.ops import Op
-from znoded.migrate.checks import Check
-from znoded.migrate.control import StepRefused
-from znoded.migrate.routes import Migration
+from znoded.migrate.checks.named import Check
+from znoded.migrate.live.control import StepRefused
+from znoded.migrate.live.routes import Migration
 from znoded.tree.migration.state import Phase
 
 

@@ -11,8 +11,8 @@ from tests.migrate.test_data_dir import load, newest, offsets, overwrite
 from tests.server.tenants import TenantHouse
 from tests.server_process import ServerProcess
 from znoded.command import main
-from znoded.migrate.convert import to_snapshot
-from znoded.migrate.exporter import export_report, write_export
+from znoded.migrate.files.convert import to_snapshot
+from znoded.migrate.files.exporter import export_report, write_export
 
 
 @contextmanager

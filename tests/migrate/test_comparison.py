@@ -20,17 +20,17 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ACL_VECTOR, Acl
 from znoded.jute.txns import decode_txn
-from znoded.migrate import tree_walk
-from znoded.migrate.checks import Check
-from znoded.migrate.comparison import Comparison
-from znoded.migrate.control import DIGEST_CHECK_S
-from znoded.migrate.conversation import TICK_MS
-from znoded.migrate.convert import to_tree
+from znoded.migrate.checks import tree_walk
+from znoded.migrate.checks.comparison import Comparison
+from znoded.migrate.checks.named import Check
+from znoded.migrate.checks.tree_walk import WINDOW_REQUESTS
 from znoded.migrate.errors import shown
-from znoded.migrate.packets import Kind
-from znoded.migrate.redaction import HIDDEN
-from znoded.migrate.routes import Migration
-from znoded.migrate.tree_walk import WINDOW_REQUESTS
+from znoded.migrate.files.convert import to_tree
+from znoded.migrate.live.control import DIGEST_CHECK_S
+from znoded.migrate.live.conversation import TICK_MS
+from znoded.migrate.live.packets import Kind
+from znoded.migrate.live.redaction import HIDDEN
+from znoded.migrate.live.routes import Migration
 from znoded.tree.acl import OPEN_ACL, redacted
 from znoded.tree.migration.state import Phase
 from znoded.tree.znode import stat_of

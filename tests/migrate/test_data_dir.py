@@ -7,10 +7,10 @@ import pytest
 
 from tests.migrate import files
 from znoded.config import data_warnings, parse
-from znoded.migrate.convert import to_snapshot, to_tree
-from znoded.migrate.data_dir import ZooKeeperDirectory
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.txn_log import TxnLog
+from znoded.migrate.files.convert import to_snapshot, to_tree
+from znoded.migrate.files.data_dir import ZooKeeperDirectory
+from znoded.migrate.files.txn_log import TxnLog
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, parsed_stat

@@ -10,7 +10,7 @@ from tests.tree.following import OLD
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_int, encode_long
 from znoded.jute.records import ACL_VECTOR, Acl
-from znoded.migrate.state import STAT_AT, STORED_STAT
+from znoded.migrate.files.state import STAT_AT, STORED_STAT
 from znoded.tree.migration.state import Phase
 
 QUEUE, SECRET_ACL = b"/queue", (Acl(31, b"digest", b"user:hash"),)

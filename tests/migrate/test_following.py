@@ -15,11 +15,11 @@ from tests.tree.following import EPOCH, FIRST, OLD, failed
 from znoded.access import sasl
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.migrate import link
-from znoded.migrate.convert import tree_digest
-from znoded.migrate.packets import Kind, encode_sasl
-from znoded.migrate.requests import PLACEHOLDER
-from znoded.migrate.state import ZooKeeperState
+from znoded.migrate.files.convert import tree_digest
+from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.live import link
+from znoded.migrate.live.packets import Kind, encode_sasl
+from znoded.migrate.live.requests import PLACEHOLDER
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import Phase
 from znoded.tree.zookeeper_password import zookeeper_password

@@ -24,10 +24,10 @@ from znoded.config.schema import MigrateConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
-from znoded.migrate import whereabouts
-from znoded.migrate.checks import Check
-from znoded.migrate.listener import RETREAT_S
-from znoded.migrate.old_ports import UNIDENTIFIED_LOOKS, WATCH_S
+from znoded.migrate.checks import whereabouts
+from znoded.migrate.checks.named import Check
+from znoded.migrate.checks.old_ports import UNIDENTIFIED_LOOKS, WATCH_S
+from znoded.migrate.live.listener import RETREAT_S
 from znoded.server.cluster_probe import THIS_CLUSTER
 from znoded.tree.migration.state import Phase
 from znoded.tree.reconfig import CONFIG

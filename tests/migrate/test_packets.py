@@ -14,9 +14,9 @@ from tests.migrate.scripted import Migrating, snapshot_of
 from tests.tree.world import only
 from znoded.jute.primitives import encode_int
 from znoded.jute.txns import decode_txn
-from znoded.migrate import packets
-from znoded.migrate.packets import Kind, Packet, PacketReader, ProtocolError, encode_packet
-from znoded.migrate.state import ZooKeeperState
+from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.live import packets
+from znoded.migrate.live.packets import Kind, Packet, PacketReader, ProtocolError, encode_packet
 from znoded.tree.commands import encode_identities
 
 KINDS = st.sampled_from([kind for kind in Kind if kind is not Kind.SNAP])

@@ -23,8 +23,8 @@ from tests.server.harness import Transport
 from tests.server.test_tls import Authority, Files
 from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.migrate import wiring
-from znoded.migrate.probe import PROBE_S, Found, Prober
+from znoded.migrate.checks.probe import PROBE_S, Found, Prober
+from znoded.migrate.live import wiring
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import version_text

@@ -12,11 +12,11 @@ from tests.migrate import files
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.txns import decode_txn
-from znoded.migrate.compression import chunks_of
 from znoded.migrate.errors import Corrupt, MigrationError
-from znoded.migrate.snapshot import read_snapshot, write_snapshot
-from znoded.migrate.state import STAT_AT, STORED_STAT, ZooKeeperState
-from znoded.migrate.txn_log import TxnLog
+from znoded.migrate.files.compression import chunks_of
+from znoded.migrate.files.snapshot import read_snapshot, write_snapshot
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
+from znoded.migrate.files.txn_log import TxnLog
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.paths import parent_of
 

@@ -25,10 +25,10 @@ from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.txns import Create, CreateSession, Delete, SetAcl, SetData, Txn
 from znoded.member.replication import cell_options
-from znoded.migrate.checks import Check
-from znoded.migrate.control import StepRefused
-from znoded.migrate.refusals import RULES, Rules, request_bytes
-from znoded.migrate.rehearsal import Rehearsal, judge_rehearsal
+from znoded.migrate.checks.named import Check
+from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
+from znoded.migrate.checks.rehearsal import Rehearsal, judge_rehearsal
+from znoded.migrate.live.control import StepRefused
 from znoded.server.state import tree_options
 from znoded.tree.acl import OPEN_ACL
 

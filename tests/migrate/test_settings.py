@@ -16,8 +16,8 @@ from znoded.config import kerberos as kerberos_config
 from znoded.config.old_ensemble import read_ensemble
 from znoded.config.toml_writing import to_toml
 from znoded.config.zoo_cfg.keys import PLAIN
-from znoded.migrate.checks import Check, Problem
-from znoded.migrate.settings import TABLE, differences
+from znoded.migrate.checks.named import Check, Problem
+from znoded.migrate.checks.settings import TABLE, differences
 
 BASE = "tickTime=2000\nclientPort=2181\nserver.11=zk1:2888:3888\nserver.12=zk2:2888:3888\ndataDir={dir}\n"
 MEMBERS = {"member": 101, "cluster": {"members": {"101": {"peer": "zk1:2889"}, "102": {"peer": "zk2:2889"}}}}

@@ -17,14 +17,14 @@ from znoded.config import parse
 from znoded.config.schema import MigrateConfig
 from znoded.daemon.native_api import api_backend
 from znoded.jute.ops import Op
-from znoded.migrate.checks import Check
-from znoded.migrate.control import DIGEST_CHECK_S, StepRefused
+from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.first_start import take_over_zookeeper_data
-from znoded.migrate.packets import Kind
-from znoded.migrate.routes import Migration
-from znoded.migrate.snapshot import read_snapshot
-from znoded.migrate.status import GUESSABLE
+from znoded.migrate.files.first_start import take_over_zookeeper_data
+from znoded.migrate.files.snapshot import read_snapshot
+from znoded.migrate.live.control import DIGEST_CHECK_S, StepRefused
+from znoded.migrate.live.packets import Kind
+from znoded.migrate.live.routes import Migration
+from znoded.migrate.live.status import GUESSABLE
 from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import set_board
 from znoded.tree.migration.state import Phase

@@ -10,7 +10,7 @@ from tests.moves.cells import MemoryCell, abort, move
 from znoded.cli.tenants import mover
 from znoded.cli.tenants.mover import MoveFailed
 from znoded.feature_level import Level
-from znoded.migrate.exporter import requirements, why_not_exportable
+from znoded.migrate.files.exporter import requirements, why_not_exportable
 from znoded.tenants.metrics import tenant_metrics
 from znoded.tree.migration.state import Migration
 from znoded.tree.migration.state import Phase as MigrationPhase

@@ -38,8 +38,8 @@ from znoded.member.membership_routes import Members
 from znoded.member.rebalance_routes import Rebalance
 from znoded.member.rollout import RolloutReadiness
 from znoded.migrate.in_place.routes import InPlace
-from znoded.migrate.routes import STEPS as MIGRATION_STEPS
-from znoded.migrate.routes import Migration, migration_error
+from znoded.migrate.live.routes import STEPS as MIGRATION_STEPS
+from znoded.migrate.live.routes import Migration, migration_error
 from znoded.proxy.cells.operators import Cells
 from znoded.status.commands import BY_NAME
 from znoded.tenants.metrics import usage_of

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from znoded.config import Config, Limits
 from znoded.metrics.metric import MetricSource
-from znoded.migrate.listener import MigrationListener
+from znoded.migrate.live.listener import MigrationListener
 from znoded.net.open_files import grow_table, room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy

@@ -50,11 +50,11 @@ from znoded.member.survey_links import member_neighbour, other_members
 from znoded.member.tree_machine import TreeMachine
 from znoded.member.volume_watch import VolumeWatch
 from znoded.member.voter_memory import VoterMemory
-from znoded.migrate.first_start import take_over_zookeeper_data
+from znoded.migrate.files.first_start import take_over_zookeeper_data
 from znoded.migrate.in_place.handover import BoardAccess, Handover
 from znoded.migrate.in_place.routes import InPlace
-from znoded.migrate.routes import Migration
-from znoded.migrate.wiring import make_control
+from znoded.migrate.live.routes import Migration
+from znoded.migrate.live.wiring import make_control
 from znoded.net.reactor.types import Reactor
 from znoded.proxy.feed.cluster_proxies import ClusterProxies
 from znoded.server.availability import Availability

@@ -27,8 +27,8 @@ from tests.zab_raft.core.history import require
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.migrate.packets import Kind
-from znoded.migrate.requests import PLACEHOLDER
+from znoded.migrate.live.packets import Kind
+from znoded.migrate.live.requests import PLACEHOLDER
 
 SERVERS = tuple(OldServer(number, f"zk{number}:2888", False, (f"zk{number}:2181",)) for number in (11, 12, 13))
 DESCRIBED = OldEnsemble(SERVERS, TICK_MS)

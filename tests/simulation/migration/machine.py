@@ -12,8 +12,8 @@ from twisted.internet.task import deferLater
 from tests.simulation.machine import Machine
 from tests.simulation.migration.ensemble import DESCRIBED
 from tests.simulation.world import Process, ProcessReactor
-from znoded.migrate.control import Control
-from znoded.migrate.follower import Follower
+from znoded.migrate.live.control import Control
+from znoded.migrate.live.follower import Follower
 
 if TYPE_CHECKING:
     from tests.simulation.migration.simulation import MigrationSimulation

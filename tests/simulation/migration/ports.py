@@ -16,7 +16,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
-from znoded.migrate.packets import Kind
+from znoded.migrate.live.packets import Kind
 from znoded.tree.zookeeper_password import zookeeper_password
 
 if TYPE_CHECKING:

@@ -44,7 +44,7 @@ from znoded.config import Config
 from znoded.config.schema import MigrateConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.migrate import control
+from znoded.migrate.live import control
 from znoded.tree.commands import HEAD
 from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
 from znoded.tree.tree import Tree

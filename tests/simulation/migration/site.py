@@ -19,11 +19,11 @@ from tests.simulation.migration.old_server import OWN_DATA, OldServer, Text
 from tests.simulation.migration.store import Store
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
-from znoded.migrate.checks import Check
-from znoded.migrate.control import OutcomeUnknown, StepRefused
+from znoded.migrate.checks.named import Check
 from znoded.migrate.in_place import steps
 from znoded.migrate.in_place.handover import PORTS_TAKEN, BoardAccess, Handover
 from znoded.migrate.in_place.steps import Action, Freeze, Listens, Step
+from znoded.migrate.live.control import OutcomeUnknown, StepRefused
 
 if TYPE_CHECKING:
     from tests.simulation.migration.in_place import InPlaceSimulation

@@ -16,9 +16,9 @@ from tests.simulation.migration.store import Store
 from tests.simulation.simulation import RECOVERY_S
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import Op
-from znoded.migrate.checks import Check
-from znoded.migrate.control import Control, OutcomeUnknown, StepRefused
+from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import shown
+from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
 from znoded.tree.migration.state import Phase
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from znoded.jute.primitives import Reader
 from znoded.jute.records import CreateRequest, DeleteRequest, SetDataRequest
 from znoded.jute.stat import STAT
 from znoded.jute.txns import DIGEST_VERSION, TXN_HEADER
-from znoded.migrate.snapshot import read_snapshot
-from znoded.migrate.state import STAT_AT, STORED_STAT, node_digest
+from znoded.migrate.files.snapshot import read_snapshot
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, node_digest
 from znoded.tree.paths import parent_of
 
 _REQUESTS = {Op.CREATE: CreateRequest, Op.DELETE: DeleteRequest, Op.SET_DATA: SetDataRequest}

@@ -11,11 +11,12 @@ from tests.simulation.migration.in_place import is_in_place
 from tests.simulation.migration.runs import run
 from tests.zab_raft.core.history import Violation
 from znoded.member import flows
-from znoded.migrate import comparison, link, resync
-from znoded.migrate.differences import Kind, differences
-from znoded.migrate.follower import Follower
+from znoded.migrate.checks import comparison
+from znoded.migrate.checks.differences import Kind, differences
 from znoded.migrate.in_place import steps
 from znoded.migrate.in_place.steps import Action, Step, next_step
+from znoded.migrate.live import link, resync
+from znoded.migrate.live.follower import Follower
 from znoded.tree.migration import apply
 
 #: By hand and in place, each with proxies and without.

@@ -10,7 +10,7 @@ from tests.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from znoded.command import main
 from znoded.config.znoded_data import holds_its_log
-from znoded.migrate.exporter import check_target
+from znoded.migrate.files.exporter import check_target
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.replica.archive import ArchiveWriter, Header
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint

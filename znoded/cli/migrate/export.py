@@ -11,9 +11,9 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_cl
 from znoded.cli.migrate.live import take_step, waive_option
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.member.offline_tree import read_stopped
-from znoded.migrate.convert import to_snapshot
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
+from znoded.migrate.files.convert import to_snapshot
+from znoded.migrate.files.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 

@@ -10,8 +10,8 @@ from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import Config, ConfigError, load_toml, parse
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.findings import findings
-from znoded.migrate.importer import Import, Source, is_within
+from znoded.migrate.files.findings import findings
+from znoded.migrate.files.importer import Import, Source, is_within
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.storage.seed import check_unused

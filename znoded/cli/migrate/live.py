@@ -13,7 +13,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
 from znoded.cli.seconds import Seconds
-from znoded.migrate.checks import CHECKS, RETIRE_OLD_SERVERS, lines_of
+from znoded.migrate.checks.named import CHECKS, RETIRE_OLD_SERVERS, lines_of
 from znoded.platforms import require_linux
 
 #: A step may walk a large tree, or wait for a lock-delay.

@@ -19,7 +19,7 @@ from znoded.cli.migrate.member import Member
 from znoded.cli.migrate.peers import Peers
 from znoded.cli.migrate.text import done_lines, undone_lines
 from znoded.config.zoo_cfg.servers import server_line
-from znoded.migrate.checks import Check
+from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import rendezvous
 from znoded.migrate.in_place.old_files import OldFiles

@@ -11,8 +11,8 @@ from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
-from znoded.migrate.control import StepRefused
 from znoded.migrate.in_place.steps import Cluster
+from znoded.migrate.live.control import StepRefused
 from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.net.tls.contexts import TlsFilesError

@@ -12,9 +12,9 @@ from pathlib import Path
 from znoded.config.zookeeper_data import ASIDE, DATA_FILE, FENCE
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.jute.primitives import encode_buffer
-from znoded.migrate.data_dir import FOLDER
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import write_export
+from znoded.migrate.files.data_dir import FOLDER
+from znoded.migrate.files.exporter import write_export
 from znoded.migrate.in_place.plan import Edit, Plan
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, give_to, write_file
 from znoded.tree.jumps import EPOCH_SHIFT

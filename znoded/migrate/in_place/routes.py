@@ -8,8 +8,8 @@ from dataclasses import asdict
 from znoded.http.errors import bad_request, conflict
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import JuteError, Reader
-from znoded.migrate.control import StepRefused
 from znoded.migrate.in_place.handover import BoardAccess, Handover
+from znoded.migrate.live.control import StepRefused
 from znoded.tree.migration.board import Board
 
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from znoded.config import Config
-from znoded.migrate.checks import Check, Problem
+from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.errors import shown
 from znoded.tree import memory
 from znoded.tree.create import CONTAINER

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from znoded.migrate.data_dir import FOLDER
 from znoded.migrate.errors import MigrationError, shown
+from znoded.migrate.files.data_dir import FOLDER
 from znoded.platforms import fsync
 from znoded.tree.create import CONTAINER
 from znoded.tree.lock_delay import ROOT as LOCK_DELAY

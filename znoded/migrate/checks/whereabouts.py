@@ -17,8 +17,8 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.migrate.follower import Follower
-from znoded.migrate.link import Link
+from znoded.migrate.live.follower import Follower
+from znoded.migrate.live.link import Link
 from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.state import ServerState

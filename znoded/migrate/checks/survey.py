@@ -15,12 +15,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from znoded.config.old_ensemble import OldServer
-from znoded.migrate.follower import Follower
-from znoded.migrate.link import Stage
-from znoded.migrate.old_ports import OldPorts, Sight
-from znoded.migrate.probe import PROBE_S
-from znoded.migrate.rounds import Rounds
-from znoded.migrate.whereabouts import Strays, Whereabouts
+from znoded.migrate.checks.old_ports import OldPorts, Sight
+from znoded.migrate.checks.probe import PROBE_S
+from znoded.migrate.checks.whereabouts import Strays, Whereabouts
+from znoded.migrate.live.follower import Follower
+from znoded.migrate.live.link import Stage
+from znoded.migrate.live.rounds import Rounds
 from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability

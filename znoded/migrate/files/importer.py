@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from znoded.member.offline_tree import seed_from_import
-from znoded.migrate.convert import to_tree
-from znoded.migrate.data_dir import Loaded, Progress, ZooKeeperDirectory
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.files.convert import to_tree
+from znoded.migrate.files.data_dir import Loaded, Progress, ZooKeeperDirectory
 from znoded.tree.create import CONTAINER
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree

@@ -14,8 +14,8 @@ from znoded.access.viewer import Viewer
 from znoded.http.download import Download
 from znoded.http.errors import RouteError, bad_request, conflict, not_found, outcome_unknown
 from znoded.http.route import Call, Reply, json_reply
-from znoded.migrate.checks import Check, UnknownCheck, checks_named, judge, lines_of
-from znoded.migrate.control import Control, OutcomeUnknown, StepRefused
+from znoded.migrate.checks.named import Check, UnknownCheck, checks_named, judge, lines_of
+from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
 
 log = Logger()
 

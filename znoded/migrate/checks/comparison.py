@@ -18,18 +18,18 @@ from twisted.logger import Logger
 
 from znoded.config.old_ensemble import OldServer
 from znoded.jute.primitives import JuteError
-from znoded.migrate.checks import Check, Problem
-from znoded.migrate.conversation import REFUSED, Conversation
-from znoded.migrate.convert import stored_node, tree_digest
-from znoded.migrate.differences import Difference, Kind, differences
+from znoded.migrate.checks.differences import Difference, Kind, differences
+from znoded.migrate.checks.named import Check, Problem
+from znoded.migrate.checks.tree_walk import TreeWalk
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.follower import NONCE_BYTES, Connect, Follower, Offload
-from znoded.migrate.link import Link
-from znoded.migrate.resync import Dump, Resync, tree_of
-from znoded.migrate.rounds import Rounds
-from znoded.migrate.state import STAT_AT, STORED_STAT, node_digest
-from znoded.migrate.tree_copy import copy_of
-from znoded.migrate.tree_walk import TreeWalk
+from znoded.migrate.files.convert import stored_node, tree_digest
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, node_digest
+from znoded.migrate.live.conversation import REFUSED, Conversation
+from znoded.migrate.live.follower import NONCE_BYTES, Connect, Follower, Offload
+from znoded.migrate.live.link import Link
+from znoded.migrate.live.resync import Dump, Resync, tree_of
+from znoded.migrate.live.rounds import Rounds
+from znoded.migrate.live.tree_copy import copy_of
 from znoded.net.reactor.types import Reactor
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree

@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from znoded.config.addresses import split_address
-from znoded.migrate.follower import Connect
+from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.types import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import release_text

@@ -15,10 +15,10 @@ from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.config.zookeeper_data import IMPORT_RECORD, find_zookeeper_data
-from znoded.migrate.data_dir import FOLDER, ZooKeeperDirectory
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.findings import findings
-from znoded.migrate.importer import Import, Source
+from znoded.migrate.files.data_dir import FOLDER, ZooKeeperDirectory
+from znoded.migrate.files.findings import findings
+from znoded.migrate.files.importer import Import, Source
 from znoded.net.listen import listen
 from znoded.net.reactor.types import Reactor
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum

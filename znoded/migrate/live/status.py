@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from znoded.migrate.checks import RETIRE_OLD_SERVERS, Check, Problem, judge
-from znoded.migrate.old_ports import accepting
-from znoded.migrate.old_servers import retreat_targets
-from znoded.migrate.probe import UNIDENTIFIED
-from znoded.migrate.stragglers import Straggler
-from znoded.migrate.survey import Report, Surveyed
+from znoded.migrate.checks.named import RETIRE_OLD_SERVERS, Check, Problem, judge
+from znoded.migrate.checks.old_ports import accepting
+from znoded.migrate.checks.probe import UNIDENTIFIED
+from znoded.migrate.checks.stragglers import Straggler
+from znoded.migrate.checks.survey import Report, Surveyed
+from znoded.migrate.live.old_servers import retreat_targets
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 

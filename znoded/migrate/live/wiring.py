@@ -13,11 +13,11 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from znoded.config.addresses import is_ip_address, split_address
 from znoded.config.old_ensemble import read_ensemble
-from znoded.migrate.control import Control
-from znoded.migrate.follower import Follower
-from znoded.migrate.listener import MigrationListener
-from znoded.migrate.probe import Prober
-from znoded.migrate.quorum_tls import QuorumContexts
+from znoded.migrate.checks.probe import Prober
+from znoded.migrate.live.control import Control
+from znoded.migrate.live.follower import Follower
+from znoded.migrate.live.listener import MigrationListener
+from znoded.migrate.live.quorum_tls import QuorumContexts
 from znoded.net.reactor.types import Reactor
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState

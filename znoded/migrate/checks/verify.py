@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.config import Config
-from znoded.migrate.checks import Problem
-from znoded.migrate.comparison import Outcome
-from znoded.migrate.findings import findings
+from znoded.migrate.checks.comparison import Outcome
+from znoded.migrate.checks.named import Problem
+from znoded.migrate.files.findings import findings
 from znoded.tree.tree import Tree
 
 

@@ -12,8 +12,8 @@ from typing import NamedTuple, TypeAlias
 
 from znoded.jute.primitives import INT, LONG, NULL, encode_buffer
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.snapshot import BUFFER_BYTES_MOST
-from znoded.migrate.state import STORED_STAT
+from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.files.state import STORED_STAT
 
 #: A snapshot is held in memory until the sync is over.
 SNAPSHOT_BYTES_MOST = 8 << 30

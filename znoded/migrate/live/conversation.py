@@ -10,7 +10,7 @@ from twisted.internet.protocol import Protocol
 from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
-from znoded.migrate.follower import Connect
+from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.types import Reactor
 
 TICK_MS, CONNECT_MS, SILENCE_MS = 500, 3_000, 10_000

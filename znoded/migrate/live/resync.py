@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from znoded.jute.txns import decode_txn
-from znoded.migrate.convert import to_tree
-from znoded.migrate.differences import Difference, Kind, differences
+from znoded.migrate.checks.differences import Difference, Kind, differences
 from znoded.migrate.errors import MigrationError, shown
-from znoded.migrate.snapshot import Stream, read_state
-from znoded.migrate.state import STAT_AT, STORED_STAT
+from znoded.migrate.files.convert import to_tree
+from znoded.migrate.files.snapshot import Stream, read_state
+from znoded.migrate.files.state import STAT_AT, STORED_STAT
 from znoded.tree.migration.apply import is_foreign
 from znoded.tree.migration.pieces import Item, in_pieces, node_item, removal_item, session_item
 from znoded.tree.reconfig import CONFIG

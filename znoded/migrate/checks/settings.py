@@ -22,7 +22,7 @@ from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.config.tls_tables import PROTOCOLS
 from znoded.config.values import EVERY_WORD, place_of
 from znoded.config.zoo_cfg import Translation
-from znoded.migrate.checks import Check, Problem
+from znoded.migrate.checks.named import Check, Problem
 from znoded.net.tls.key_stores import Password, is_binary_store, load_trusted, pem_certificates
 from znoded.tree.quota import HardLimits
 from znoded.tree.tree import Tree

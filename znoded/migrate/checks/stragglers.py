@@ -8,7 +8,7 @@ from heapq import nsmallest
 
 from znoded.access.viewer import Viewer
 from znoded.config.old_ensemble import OldServer
-from znoded.migrate.whereabouts import Strays
+from znoded.migrate.checks.whereabouts import Strays
 from znoded.tree.sessions import split_id
 from znoded.tree.tree import Tree
 

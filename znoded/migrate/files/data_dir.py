@@ -12,11 +12,11 @@ from typing import Any, BinaryIO, NamedTuple
 from znoded.config.zookeeper_data import why_fenced
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import decode_txn
-from znoded.migrate.compression import CHUNK_BYTES, chunks_of
 from znoded.migrate.errors import Corrupt, MigrationError, shown
-from znoded.migrate.snapshot import Trailer, read_snapshot
-from znoded.migrate.state import ZooKeeperState
-from znoded.migrate.txn_log import TxnLog, zxid_of
+from znoded.migrate.files.compression import CHUNK_BYTES, chunks_of
+from znoded.migrate.files.snapshot import Trailer, read_snapshot
+from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.files.txn_log import TxnLog, zxid_of
 from znoded.tree.jumps import EPOCH_SHIFT
 
 FOLDER = "version-2"

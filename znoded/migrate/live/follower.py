@@ -20,11 +20,11 @@ from twisted.python.failure import Failure
 
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES, OldEnsemble
 from znoded.jute.txns import Txn
-from znoded.migrate.link import Link, Stage
-from znoded.migrate.listener import MigrationListener
-from znoded.migrate.old_servers import decode_servers
-from znoded.migrate.rehearsal import Rehearsal
-from znoded.migrate.resync import Resync
+from znoded.migrate.checks.rehearsal import Rehearsal
+from znoded.migrate.live.link import Link, Stage
+from znoded.migrate.live.listener import MigrationListener
+from znoded.migrate.live.old_servers import decode_servers
+from znoded.migrate.live.resync import Resync
 from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.net.tls.contexts import explained

@@ -14,23 +14,23 @@ from znoded.access.viewer import Viewer
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.migrate.checks import Check, Judgement, Problem, judge
-from znoded.migrate.comparison import Comparison
-from znoded.migrate.convert import to_snapshot
+from znoded.migrate.checks.comparison import Comparison
+from znoded.migrate.checks.named import Check, Judgement, Problem, judge
+from znoded.migrate.checks.old_ports import WATCH_S, OldPorts
+from znoded.migrate.checks.probe import Prober
+from znoded.migrate.checks.rehearsal import Result, judge_rehearsal
+from znoded.migrate.checks.stragglers import stragglers_of
+from znoded.migrate.checks.survey import Report, Survey, Surveyed, host_of
+from znoded.migrate.checks.verify import Verdict, verify
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.exporter import export_report, why_not_exportable
-from znoded.migrate.follower import Connect, Follower, Offload
-from znoded.migrate.old_ports import WATCH_S, OldPorts
-from znoded.migrate.old_servers import config_text, retreat_targets
-from znoded.migrate.probe import Prober
-from znoded.migrate.redaction import without_hidden_paths
-from znoded.migrate.rehearsal import Result, judge_rehearsal
-from znoded.migrate.rounds import Rounds
-from znoded.migrate.status import Status, problems_of, status_of
-from znoded.migrate.stragglers import stragglers_of
-from znoded.migrate.survey import Report, Survey, Surveyed, host_of
-from znoded.migrate.tree_copy import copy_of
-from znoded.migrate.verify import Verdict, verify
+from znoded.migrate.files.convert import to_snapshot
+from znoded.migrate.files.exporter import export_report, why_not_exportable
+from znoded.migrate.live.follower import Connect, Follower, Offload
+from znoded.migrate.live.old_servers import config_text, retreat_targets
+from znoded.migrate.live.redaction import without_hidden_paths
+from znoded.migrate.live.rounds import Rounds
+from znoded.migrate.live.status import Status, problems_of, status_of
+from znoded.migrate.live.tree_copy import copy_of
 from znoded.net.reactor.types import Reactor
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability

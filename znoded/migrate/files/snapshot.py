@@ -11,7 +11,7 @@ from znoded.jute.primitives import INT, LONG, encode_buffer, encode_int, encode_
 from znoded.jute.records import ACL_VECTOR, Acl
 from znoded.jute.txns import DIGEST_VERSION
 from znoded.migrate.errors import Corrupt, MigrationError
-from znoded.migrate.state import ROOT, STAT_AT, STORED_STAT, ZooKeeperState, node_digest
+from znoded.migrate.files.state import ROOT, STAT_AT, STORED_STAT, ZooKeeperState, node_digest
 from znoded.tree.acl import Acls
 from znoded.tree.sessions import as_long
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from znoded.jute.primitives import INT, encode_buffer
 from znoded.jute.stat import STAT
-from znoded.migrate.snapshot import write_snapshot
-from znoded.migrate.state import (
+from znoded.migrate.files.snapshot import write_snapshot
+from znoded.migrate.files.state import (
     CONTAINER_MARK,
     ROOT,
     STAT_AT,

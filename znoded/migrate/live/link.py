@@ -25,11 +25,19 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, NULL, JuteError, Reader, encode_buffer
 from znoded.jute.txns import TXN_HEADER, Failed, SetData, Txn, decode_txn
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.old_servers import decode_servers, encode_servers, merged, servers_in
-from znoded.migrate.packets import Kind, Packet, PacketReader, ProtocolError, SaslPacket, encode_packet, encode_sasl
-from znoded.migrate.requests import PLACEHOLDER, Abilities, to_request
-from znoded.migrate.resync import Dump, Resync, count_strays, resync
-from znoded.migrate.tree_copy import copy_of
+from znoded.migrate.live.old_servers import decode_servers, encode_servers, merged, servers_in
+from znoded.migrate.live.packets import (
+    Kind,
+    Packet,
+    PacketReader,
+    ProtocolError,
+    SaslPacket,
+    encode_packet,
+    encode_sasl,
+)
+from znoded.migrate.live.requests import PLACEHOLDER, Abilities, to_request
+from znoded.migrate.live.resync import Dump, Resync, count_strays, resync
+from znoded.migrate.live.tree_copy import copy_of
 from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands

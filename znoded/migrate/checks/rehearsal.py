@@ -16,10 +16,10 @@ from znoded.config import Config
 from znoded.config.zoo_cfg import Translation
 from znoded.jute.ops import Op
 from znoded.jute.txns import Change, Txn
-from znoded.migrate.checks import CHECKS, Check, Problem
+from znoded.migrate.checks.named import CHECKS, Check, Problem
+from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
+from znoded.migrate.checks.settings import differences
 from znoded.migrate.errors import shown
-from znoded.migrate.refusals import RULES, Rules, request_bytes
-from znoded.migrate.settings import differences
 from znoded.tree.tree import Tree
 
 #: A restart of ZooKeeper's leader pauses writes for up to 12 s, and a client needs time to reconnect.

@@ -10,7 +10,7 @@ from zlib import adler32
 
 from znoded.jute.txns import TXN_HEADER
 from znoded.migrate.errors import Corrupt
-from znoded.migrate.snapshot import BUFFER_BYTES_MOST
+from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
 
 _MAGIC = b"ZKLG"
 _HEADER_BYTES = 16

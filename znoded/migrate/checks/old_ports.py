@@ -9,9 +9,9 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
 from znoded.config.old_ensemble import OldServer, SharedPort
-from znoded.migrate.follower import Follower
-from znoded.migrate.old_servers import decode_servers, merged
-from znoded.migrate.probe import UNIDENTIFIED, UNREACHABLE, Found, Prober
+from znoded.migrate.checks.probe import UNIDENTIFIED, UNREACHABLE, Found, Prober
+from znoded.migrate.live.follower import Follower
+from znoded.migrate.live.old_servers import decode_servers, merged
 from znoded.server.state import ServerState
 from znoded.tree.migration.state import Phase
 

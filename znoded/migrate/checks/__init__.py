@@ -1,0 +1,1 @@
+"""The checks that guard the steps of a live migration."""
