@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.replica.archive import ArchiveReader, ArchiveWriter, Header
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveReader, ArchiveWriter, Header
 from znoded.zab_raft.storage import checkpoint
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 

@@ -16,7 +16,7 @@ from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from tests.zab_raft.damage import flip_text
 from znoded.jute.ops import Op
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 
 pytestmark = pytest.mark.slow
 

@@ -258,7 +258,7 @@ inline acknowledge() {
     acknowledged = acknowledged | BIT(head)
 }
 
-/* The first entry of a new cluster, from the state of m (replica/bootstrap.py). */
+/* The first entry of a new cluster, from the state of m (replica/startup/bootstrap.py). */
 inline begin_cluster(jump) {
     last++;
     log[last].cluster = last;
@@ -465,7 +465,7 @@ inline make_blank(status_after) {
 #endif
 }
 
-/* m must not take part with its files again. It asks to join under a new incarnation (replica/rejoin.py). */
+/* m must not take part with its files again. It asks to join under a new incarnation (replica/recovery/rejoin.py). */
 inline rejoin() {
     best = dir[m].at;
     make_blank(REJOINS);
@@ -559,7 +559,7 @@ inline add(added) {
 #endif
 #define MAY_PROMOTE(a) (IN(log[head].joining, a) && !log[head].outgoing && dir[a].at && LINKED(m, a))
 
-/* The process with directory d asks for the id of member a, which belongs to another one (replica/replacement.py). */
+/* The process with directory d asks for the id of member a, which belongs to another one (replica/recovery/replacement.py). */
 #define APPLIES(a, d) (IN(log[head].members, a) && !log[head].outgoing && a != m && !dir[d].cluster && \
     log[head].binding[a] && log[head].binding[a] != dir[d].incarnation)
 
@@ -643,7 +643,7 @@ inline propose() {
 #endif
 }
 
-/* ---- Repair (replica/repair.py) ---- */
+/* ---- Repair (replica/recovery/repair.py) ---- */
 
 /* Of two voters each stores all that is committed while one of them leads (replica/standing.py). */
 inline find_partner() {
@@ -688,7 +688,7 @@ inline damage() {
     fi
 }
 
-/* ---- Recovery (replica/quorum_loss.py) ---- */
+/* ---- Recovery (replica/recovery/quorum_loss.py) ---- */
 
 /* Assumed: the survivor still is a member, and the operator has stopped all others. What it lacks is given up. */
 #define MAY_RECOVER(a) (dir[a].cluster == current && dir[a].at && LISTED(head, a) && LISTED(dir[a].at, a))

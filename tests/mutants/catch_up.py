@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-_SEND, _RECEIVE, _WATCHDOG = "peers/snapshot_send.py", "peers/snapshot_receive.py", "replica/checkpoint_watchdog.py"
+_SEND, _RECEIVE, _WATCHDOG = "peers/snapshot_send.py", "peers/snapshot_receive.py", "replica/checkpoints/watchdog.py"
 
 SIMULATED = [
     Mutant(
@@ -18,7 +18,7 @@ SIMULATED = [
     Mutant("hung-checkpoint-is-not-noticed", _WATCHDOG, "self._hangs() or ", ""),
     Mutant(
         "log-is-not-kept-for-a-transfer",
-        "replica/retention.py",
+        "replica/checkpoints/retention.py",
         "max(limit_bytes, self._advancing_bytes)",
         "limit_bytes",
     ),
@@ -26,14 +26,14 @@ SIMULATED = [
     Mutant("verification-is-no-progress", _RECEIVE, ", on_step=self._stepped", ""),
     Mutant(
         "core-gives-up-before-the-stream",
-        "replica/snapshot_transfer.py",
+        "replica/checkpoints/snapshot_transfer.py",
         "leadership.snapshot_under_way(raft_id)",
         "pass",
     ),
     Mutant("old-receiver-gets-no-time", _SEND, "self._connection.versions.supported >= Level.HEALING", "True"),
     Mutant(
         "snapshot-is-not-spooled",
-        "replica/snapshot_transfer.py",
+        "replica/checkpoints/snapshot_transfer.py",
         "return SpoolingSource(source), cell",
         "return source, cell",
     ),
@@ -45,7 +45,7 @@ SIMULATED = [
     ),
     Mutant(
         "log-goes-with-the-connection",
-        "replica/checkpoints.py",
+        "replica/checkpoints/checkpoints.py",
         "progress.is_catching_up and self._advances(progress)",
         "False",
     ),
@@ -65,6 +65,6 @@ MUTANTS = [
     ),
     Mutant("rate-limit-is-no-progress", _SEND, "max(self._progressed_s, self._next_send_s)", "self._progressed_s"),
     Mutant("verification-has-no-steps", "storage/checkpoint.py", "        self._on_read()\n", ""),
-    Mutant("log-fills-the-disk", "replica/retention.py", "min(room_bytes, ", "max(room_bytes, "),
+    Mutant("log-fills-the-disk", "replica/checkpoints/retention.py", "min(room_bytes, ", "max(room_bytes, "),
     Mutant("log-is-kept-for-an-idle-member", "core/leadership.py", "progress.idle_ticks += 1", "pass"),
 ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-ROUNDS = "zab_raft/replica/digests.py"
+ROUNDS = "zab_raft/replica/recovery/digests.py"
 
 MUTANTS = [
     Mutant("member-in-doubt-serves", "zab_raft/replica/replica.py", "return self.digests.doubt", 'return ""'),
@@ -20,12 +20,16 @@ MUTANTS = [
     Mutant("all-voters-are-repaired-at-once", ROUNDS, "raft_id if is_sent else self._in_repair", "NOBODY"),
     Mutant(
         "evidence-lacks-unstored-changes",
-        "zab_raft/replica/checkpoints.py",
+        "zab_raft/replica/checkpoints/checkpoints.py",
         "yield self.checkpointer.begin()\n        where",
         "where",
     ),
-    Mutant("first-evidence-is-replaced", "zab_raft/replica/evidence.py", "if os.path.exists(first)", "if False"),
-    Mutant("evidence-fills-the-disk", "zab_raft/replica/evidence.py", "if size_bytes > FREE", "if 0 > FREE"),
+    Mutant(
+        "first-evidence-is-replaced", "zab_raft/replica/checkpoints/evidence.py", "if os.path.exists(first)", "if False"
+    ),
+    Mutant(
+        "evidence-fills-the-disk", "zab_raft/replica/checkpoints/evidence.py", "if size_bytes > FREE", "if 0 > FREE"
+    ),
     Mutant("proxy-ignores-the-digest", "proxy/copy.py", "if own_index == index and own != value:", "if False:"),
     Mutant("chained-proxy-gets-no-digest", "proxy/copy.py", "self._front.feed().digest_settled(index, value)", "pass"),
     Mutant(

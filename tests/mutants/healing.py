@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-REPLACER = "replica/replacement.py"
+REPLACER = "replica/recovery/replacement.py"
 
 MUTANTS = [
     Mutant("connected-member-is-evicted", REPLACER, " and not self._peers.is_in_contact(each)]", "]"),
@@ -19,7 +19,7 @@ MUTANTS = [
     Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
     Mutant("conflict-is-ignored", "core/raft.py", "if contradicts and index <= leader_commit:", "if False:"),
     Mutant("deposed-leader-raises-the-alarm", "core/raft.py", " and index <= leader_commit:", ":"),
-    Mutant("conflict-raises-no-alarm", "replica/startup.py", "if conflict := re.", "if conflict := 0 and re."),
+    Mutant("conflict-raises-no-alarm", "replica/startup/startup.py", "if conflict := re.", "if conflict := 0 and re."),
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
     Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
     Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
@@ -29,12 +29,14 @@ MUTANTS = [
 #: The simulator has to notice these.
 SIMULATED = [
     Mutant("nobody-is-replaced", "replica/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
-    Mutant("excluded-member-stays-down", "replica/startup.py", "except Excluded as error", "except () as error"),
+    Mutant(
+        "excluded-member-stays-down", "replica/startup/startup.py", "except Excluded as error", "except () as error"
+    ),
     Mutant(
         "successor-is-not-asked",
         "peers/gate.py",
         "other.raft_id <= self.highest_id:\n            is_predecessor",
         "other.raft_id:\n            is_predecessor",
     ),
-    Mutant("old-files-are-deleted", "replica/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
+    Mutant("old-files-are-deleted", "replica/recovery/rejoin.py", "os.rename(source, target)", "os.remove(source)"),
 ]

@@ -15,12 +15,15 @@ MUTANTS = [
     Mutant(
         "segment-is-not-copied-after-enospc", "storage/log.py", "        if self._needs_copy:\n", "        if False:\n"
     ),
-    Mutant("repair-has-no-floor", "replica/repair.py", "return repair.promises.floor", "return NO_FLOOR"),
+    Mutant("repair-has-no-floor", "replica/recovery/repair.py", "return repair.promises.floor", "return NO_FLOOR"),
     Mutant(
-        "repair-forgets-the-vote", "replica/repair.py", "(promises.term, promises.vote, 0)", "(promises.term, 0, 0)"
+        "repair-forgets-the-vote",
+        "replica/recovery/repair.py",
+        "(promises.term, promises.vote, 0)",
+        "(promises.term, 0, 0)",
     ),
-    Mutant("second-repair-lowers-the-floor", "replica/repair.py", ", repair.promises.floor)", ", NO_FLOOR)"),
-    Mutant("lost-tail-is-forgotten", "replica/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
-    Mutant("stall-is-not-noticed", "replica/health.py", "self.is_stalled = True", "pass"),
+    Mutant("second-repair-lowers-the-floor", "replica/recovery/repair.py", ", repair.promises.floor)", ", NO_FLOOR)"),
+    Mutant("lost-tail-is-forgotten", "replica/recovery/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
+    Mutant("stall-is-not-noticed", "replica/leadership/health.py", "self.is_stalled = True", "pass"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),
 ]

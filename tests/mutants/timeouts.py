@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-ELECTIONS = "zab_raft/replica/elections.py"
-HEALTH = "zab_raft/replica/health.py"
+ELECTIONS = "zab_raft/replica/leadership/elections.py"
+HEALTH = "zab_raft/replica/leadership/health.py"
 LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"

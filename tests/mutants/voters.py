@@ -12,7 +12,9 @@ MUTANTS = [
         "raft_id in cell.bindings",
     ),
     Mutant("upgrade-records-nobody", "replica/bindings.py", " **self._peers.incarnations.known,", ""),
-    Mutant("founders-are-not-bound", "replica/start.py", "if member.number in found.incarnations:", "if False:"),
+    Mutant(
+        "founders-are-not-bound", "replica/startup/state.py", "if member.number in found.incarnations:", "if False:"
+    ),
     Mutant("bindings-are-not-stored", "replica/state.py", "if self.bindings else None", "if False else None"),
     Mutant(
         "gate-ignores-bindings",
@@ -29,13 +31,23 @@ MUTANTS = [
     Mutant("histories-are-ranked", "peers/bootstrap.py", "len(histories) > 1 or ", ""),
     Mutant("copies-that-ran-are-ranked", "peers/bootstrap.py", " if seed.was_standalone}", " if False}"),
     Mutant("removed-member-founds", "peers/bootstrap.py", "        if self.was_member:", "        if False:"),
-    Mutant("removed-member-runs-standalone", "replica/bootstrap.py", "if standalone and has_been", "if 0 and has_been"),
-    Mutant("given-up-is-forgotten", "replica/repair.py", "REJOINS | CellAbandoned", "REJOINS"),
+    Mutant(
+        "removed-member-runs-standalone",
+        "replica/startup/bootstrap.py",
+        "if standalone and has_been",
+        "if 0 and has_been",
+    ),
+    Mutant("given-up-is-forgotten", "replica/recovery/repair.py", "REJOINS | CellAbandoned", "REJOINS"),
     Mutant("successor-is-not-recognised", "peers/identity.py", "cell.startswith(_predecessor_mark(of))", "False"),
     Mutant("removed-member-gives-the-cluster-up", "peers/gate.py", "if not was_removed and (", "if ("),
-    Mutant("repair-goes-by-the-file", "replica/repair.py", "if (standing := read_st", "if (standing := 0 and read_st"),
+    Mutant(
+        "repair-goes-by-the-file",
+        "replica/recovery/repair.py",
+        "if (standing := read_st",
+        "if (standing := 0 and read_st",
+    ),
     Mutant("standing-goes-back", "membership/standing.py", "node.applied_index < stored.at", "False"),
-    Mutant("two-voters-wait-for-each-other", "replica/start.py", "floor, partner)", "floor, None)"),
+    Mutant("two-voters-wait-for-each-other", "replica/startup/state.py", "floor, partner)", "floor, None)"),
     Mutant("partner-needs-no-log", "core/raft.py", "min(self.floor, self._partner.committed)", "LogEnd()"),
     Mutant("anybody-is-the-partner", "core/raft.py", " and self._partner.member == candidate", ""),
     Mutant(

@@ -18,8 +18,8 @@ from tests.support.waiting import wait_until
 from znoded.member.flows import flow_of, weight_of
 from znoded.server.monitors import housekeeping
 from znoded.tree.proposals import expire_session
-from znoded.zab_raft.replica.own_proposals import OwnProposals
-from znoded.zab_raft.replica.throttle import Throttle
+from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
+from znoded.zab_raft.replica.loop.throttle import Throttle
 
 TOML = "tick_ms = 100\n"
 TIMEOUT_MS = 500

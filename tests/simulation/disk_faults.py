@@ -11,7 +11,7 @@ from tests.simulation.disk import SECTOR_BYTES
 from tests.simulation.trouble import ELECTION_MS
 from tests.zab_raft.core.history import require
 from tests.zab_raft.damage import flip_byte, flip_stored_value, zero_bytes
-from znoded.zab_raft.replica.health import BAD_DISK_ELECTIONS, STALL_ELECTIONS
+from znoded.zab_raft.replica.leadership.health import BAD_DISK_ELECTIONS, STALL_ELECTIONS
 from znoded.zab_raft.storage.segment import SegmentReader
 from znoded.zab_raft.storage.sync_note import NOTE_FILE, read_note
 

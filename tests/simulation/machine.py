@@ -39,10 +39,10 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
 from znoded.zab_raft.replica import replica as replica_module
-from znoded.zab_raft.replica.ready_loop import ReadyLoop
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
-from znoded.zab_raft.replica.start import Recovered
+from znoded.zab_raft.replica.startup.state import Recovered
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 from znoded.zab_raft.storage.log_reader import LogReader
 

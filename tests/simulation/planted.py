@@ -40,9 +40,9 @@ from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.tree import Tree
 from znoded.watches.catch_up import catch_up
 from znoded.zab_raft.core.messages import HardState
-from znoded.zab_raft.replica.own_proposals import OwnProposals
-from znoded.zab_raft.replica.read_barrier import ReadBarrier
-from znoded.zab_raft.replica.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
+from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
+from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.recovery import Recovery
 

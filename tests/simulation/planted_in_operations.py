@@ -12,8 +12,9 @@ from znoded.zab_raft.membership.standing import Standing
 from znoded.zab_raft.peers import bootstrap, join
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.replica import repair, replica
+from znoded.zab_raft.replica import replica
 from znoded.zab_raft.replica.bindings import Binder
+from znoded.zab_raft.replica.recovery import repair
 from znoded.zab_raft.replica.state import CellState
 
 

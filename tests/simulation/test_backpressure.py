@@ -17,8 +17,8 @@ from tests.simulation.scenarios import Scenario, Script, run_scenario
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation, require
 from znoded.zab_raft.replica import event_log
-from znoded.zab_raft.replica.backpressure import Backpressure
-from znoded.zab_raft.replica.throttle import Throttle
+from znoded.zab_raft.replica.loop.backpressure import Backpressure
+from znoded.zab_raft.replica.loop.throttle import Throttle
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.zab_raft.damage import flip_byte
 from znoded.zab_raft.peers import snapshot_send
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.replica import options
-from znoded.zab_raft.replica.checkpoint_watchdog import TRY_ELECTIONS
+from znoded.zab_raft.replica.checkpoints.watchdog import TRY_ELECTIONS
 from znoded.zab_raft.storage import checkpoint
 from znoded.zab_raft.storage.segment import SegmentReader
 

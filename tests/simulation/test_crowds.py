@@ -6,9 +6,9 @@ import pytest
 
 from tests.simulation.simulation import run
 from znoded.server.requests import read_gate
-from znoded.zab_raft.replica import coalescing as crowd
-from znoded.zab_raft.replica import group_commit as gathering
-from znoded.zab_raft.replica import ready_loop
+from znoded.zab_raft.replica.loop import coalescing as crowd
+from znoded.zab_raft.replica.loop import group_commit as gathering
+from znoded.zab_raft.replica.loop import ready_loop
 
 
 def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch) -> None:

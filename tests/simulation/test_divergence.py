@@ -29,7 +29,7 @@ from znoded.tree.proposals import new_session
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of
 from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, Verdict
-from znoded.zab_raft.replica.digests import Digests
+from znoded.zab_raft.replica.recovery.digests import Digests
 
 SESSION = 1 << 56 | 1
 #: A seed whose members all run this version.

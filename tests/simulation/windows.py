@@ -6,7 +6,7 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from znoded.member import flows
-from znoded.zab_raft.replica import throttle
+from znoded.zab_raft.replica.loop import throttle
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation

@@ -15,7 +15,7 @@ from tests.zab_raft.journal import Journal
 from tests.zab_raft.members import NEVER_MS, JournalMember, commands_in
 from tests.zab_raft.split_files import SplitFiles
 from znoded.zab_raft.errors import CheckpointFailed, DirectoryError, LogDamaged
-from znoded.zab_raft.replica import proposals as proposals_module
+from znoded.zab_raft.replica.loop import proposals as proposals_module
 from znoded.zab_raft.storage import checkpointer as checkpointer_module
 from znoded.zab_raft.storage import log_thread as log_thread_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint

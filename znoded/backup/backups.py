@@ -23,7 +23,7 @@ from znoded.net.reactor.types import Reactor
 from znoded.tree.tables import META
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.replica.archive import ArchiveWriter, Header
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter, Header
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, CheckpointSource
 

@@ -10,7 +10,7 @@ from znoded.http.download import Download
 from znoded.http.errors import RouteError
 from znoded.http.route import Answer, Call
 from znoded.zab_raft.errors import BackupExists, StorageError
-from znoded.zab_raft.replica.archive import ArchiveWriter
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 
 #: Each holds a read transaction of the checkpoint, or a spool on its disk.
 DOWNLOADS_LIMIT = 2

@@ -24,7 +24,7 @@ from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups
 from znoded.config.schema import BackupConfig
 from znoded.net.reactor.types import Reactor
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.archive import ArchiveWriter
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica
 
 CHECK_S = 0.5

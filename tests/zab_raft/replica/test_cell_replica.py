@@ -12,7 +12,7 @@ from tests.zab_raft.replica.journal import CellJournal, command
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 from znoded.zab_raft.replica import options as options_module
-from znoded.zab_raft.replica.ready_loop import TURN_S
+from znoded.zab_raft.replica.loop.ready_loop import TURN_S
 from znoded.zab_raft.replica.replica import Replica
 
 #: How long a machine takes to apply a command, if the test says so.

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.zab_raft.replica.checkpoint_watchdog import PAUSE_ELECTIONS, TRY_ELECTIONS, CheckpointWatchdog
+from znoded.zab_raft.replica.checkpoints.watchdog import PAUSE_ELECTIONS, TRY_ELECTIONS, CheckpointWatchdog
 
 
 class Leader:

@@ -10,8 +10,8 @@ import pytest
 from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.journal import change_command, command
 from znoded.zab_raft.core.messages import AppendRequest
-from znoded.zab_raft.replica import group_commit as gathering
-from znoded.zab_raft.replica.group_commit import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
+from znoded.zab_raft.replica.loop import group_commit as gathering
+from znoded.zab_raft.replica.loop.group_commit import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
 
 #: Enough for all that is under way to arrive and be answered.
 MOMENT_S = 0.01

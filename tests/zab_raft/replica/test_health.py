@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from znoded.zab_raft.core.pace import Pace
-from znoded.zab_raft.replica.health import DiskMonitor, StallDetector
+from znoded.zab_raft.replica.leadership.health import DiskMonitor, StallDetector
 
 ELECTION_TICKS = 10
 WRITE_TICKS = 10 * ELECTION_TICKS

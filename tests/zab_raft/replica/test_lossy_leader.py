@@ -6,7 +6,12 @@ from types import SimpleNamespace
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.replica.lossy_leader import GOOD_ELECTIONS, PAUSE_ELECTIONS, TRYING_ELECTIONS, LossyLeader
+from znoded.zab_raft.replica.leadership.lossy_leader import (
+    GOOD_ELECTIONS,
+    PAUSE_ELECTIONS,
+    TRYING_ELECTIONS,
+    LossyLeader,
+)
 
 ELECTION_TICKS = 10
 

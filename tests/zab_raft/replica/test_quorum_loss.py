@@ -16,8 +16,8 @@ from tests.zab_raft.replica.journal import CellJournal, change_command
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import CellAbandoned, DirectoryError, LogDamaged
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.replica.quorum_loss import By, QuorumLossRecovery
-from znoded.zab_raft.replica.recovery_records import Renewal, Renewals
+from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
+from znoded.zab_raft.replica.recovery.records import Renewal, Renewals
 from znoded.zab_raft.replica.state import read_cell
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module

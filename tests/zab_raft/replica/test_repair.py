@@ -16,7 +16,7 @@ from tests.zab_raft.replica.journal import change_command
 from znoded.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.errors import Excluded, StateDiverged
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START, note_failure
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START, note_failure
 from znoded.zab_raft.storage import checkpointer
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files

@@ -8,7 +8,7 @@ import pytest
 
 from tests.zab_raft.replica.cell import Cell
 from znoded.zab_raft.core.messages import AppendRequest
-from znoded.zab_raft.replica import commit_notices
+from znoded.zab_raft.replica.loop import commit_notices
 
 #: Enough for all that is under way to arrive and be answered.
 MOMENT_S = 0.01

@@ -10,7 +10,7 @@ import pytest
 from tests.zab_raft.peers.test_snapshots import filled
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
-from znoded.zab_raft.replica.spool import SpoolingSource
+from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
 
 
 def chunks(source, position):

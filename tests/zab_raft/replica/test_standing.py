@@ -19,7 +19,7 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import RESTORE_CLUSTER, DirectoryError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import Standing, read_standing
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.sync_note import NOTE_FILE
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from znoded.zab_raft.replica.backpressure import UNLIMITED, write_rate
+from znoded.zab_raft.replica.loop.backpressure import UNLIMITED, write_rate
+from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
+from znoded.zab_raft.replica.loop.throttle import WINDOW_WEIGHT, Throttle
 from znoded.zab_raft.replica.machine import Flow
 from znoded.zab_raft.replica.options import WAITING_BYTES
-from znoded.zab_raft.replica.own_proposals import OwnProposals
-from znoded.zab_raft.replica.throttle import WINDOW_WEIGHT, Throttle
 
 LIMIT_BYTES = 80_000
 

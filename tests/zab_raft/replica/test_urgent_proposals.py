@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.journal import command
-from znoded.zab_raft.replica.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals
+from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals
 
 URGENT = command(9, 1)
 

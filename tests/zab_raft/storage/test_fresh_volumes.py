@@ -12,7 +12,7 @@ from znoded.command import main
 from znoded.config.znoded_data import holds_its_log
 from znoded.migrate.files.exporter import check_target
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
-from znoded.zab_raft.replica.archive import ArchiveWriter, Header
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter, Header
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin, read_meta
 from znoded.zab_raft.storage.files import Files

@@ -18,7 +18,7 @@ from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.platforms import IS_POSIX, fsync, require_posix
-from znoded.zab_raft.replica.archive import ArchiveDamaged, ArchiveReader, Header
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
 from znoded.zab_raft.storage.files import Files
 
 #: The member stores and verifies its whole checkpoint before the first byte.

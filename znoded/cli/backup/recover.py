@@ -22,9 +22,9 @@ from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import DirectoryError, StorageError
 from znoded.zab_raft.membership.server_lines import Member
-from znoded.zab_raft.replica.quorum_loss import By, QuorumLossRecovery
-from znoded.zab_raft.replica.recovery_records import Renewal
-from znoded.zab_raft.replica.repair import read_repair
+from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
+from znoded.zab_raft.replica.recovery.records import Renewal
+from znoded.zab_raft.replica.recovery.repair import read_repair
 
 MS_PER_S = 1000
 

@@ -15,7 +15,7 @@ from znoded.cli.signals import interrupted_by_sigterm
 from znoded.volume import contents_of
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
-from znoded.zab_raft.replica.archive import ArchiveDamaged
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import Origin, read_meta

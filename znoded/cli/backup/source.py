@@ -15,7 +15,7 @@ import click
 from znoded.backup.extras import S3, extra_needed, open_store
 from znoded.backup.store import BackupError, Source, Store, backups_among
 from znoded.cli.progress import byte_progress
-from znoded.zab_raft.replica.archive import ArchiveDamaged, ArchiveReader
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 #: How many older backups are read in search of a good one.

@@ -16,7 +16,7 @@ from znoded.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import read_stopped
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.archive import ArchiveDamaged
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.seed import new_seed
 

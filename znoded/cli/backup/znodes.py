@@ -23,7 +23,7 @@ from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.archive import ArchiveDamaged
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 
 
 class BackupTree:

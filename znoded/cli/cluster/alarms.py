@@ -15,7 +15,7 @@ from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
 from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.archive import ArchiveDamaged
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 
 
 @click.group()

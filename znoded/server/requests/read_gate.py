@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from znoded.net.reactor.types import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
-from znoded.zab_raft.replica.coalescing import BatchWindow, DelayTimer
+from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 
 #: How long to wait, without a leader, before it is asked for again.
 RETRY_S = 0.05

@@ -20,7 +20,7 @@ from znoded.zab_raft.peers.gate import why_replaced
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.replacement import Replacer
+from znoded.zab_raft.replica.recovery.replacement import Replacer
 from znoded.zab_raft.replica.state import CellState
 
 _APPLICANT = Struct(">Q16s")

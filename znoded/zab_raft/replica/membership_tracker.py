@@ -16,7 +16,7 @@ from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.bindings import Binder
 from znoded.zab_raft.replica.machine import MembershipCommand
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.replacement import Replacer
+from znoded.zab_raft.replica.recovery.replacement import Replacer
 from znoded.zab_raft.replica.state import Addresses, CellState
 from znoded.zab_raft.storage.directory import DataDirectory
 

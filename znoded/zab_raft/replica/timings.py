@@ -9,7 +9,7 @@ from znoded.metrics.histogram import Histogram
 from znoded.net.reactor.wall_clock import wall_ms
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Ready
-from znoded.zab_raft.replica.coalescing import DelayTimer
+from znoded.zab_raft.replica.loop.coalescing import DelayTimer
 
 
 class Timings:

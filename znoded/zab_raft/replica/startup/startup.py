@@ -20,12 +20,12 @@ from znoded.zab_raft.peers.bootstrap import Found
 from znoded.zab_raft.peers.gate import GIVEN_UP
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
-from znoded.zab_raft.replica.bootstrap import Seed, seed_origin
 from znoded.zab_raft.replica.machine import Application, StateMachine
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.rejoin import set_aside
-from znoded.zab_raft.replica.repair import advising, finish_repair, repairing
-from znoded.zab_raft.replica.start import Recovered, enter, recover
+from znoded.zab_raft.replica.recovery.rejoin import set_aside
+from znoded.zab_raft.replica.recovery.repair import advising, finish_repair, repairing
+from znoded.zab_raft.replica.startup.bootstrap import Seed, seed_origin
+from znoded.zab_raft.replica.startup.state import Recovered, enter, recover
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files

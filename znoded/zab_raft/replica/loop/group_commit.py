@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from znoded.net.reactor.types import Reactor
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.replica.coalescing import BatchWindow, DelayTimer
+from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 
 #: A leader with so many entries that are not committed is busy.
 BUSY_ENTRIES = 8

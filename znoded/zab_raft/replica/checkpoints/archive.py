@@ -24,7 +24,7 @@ from znoded.zab_raft.peers.identity import INCARNATION_BYTES
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import CHUNK_BYTES_LIMIT, FRAME_LENGTH_BYTES, Part, encode_part
-from znoded.zab_raft.replica.spool import SpoolingSource
+from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
 from znoded.zab_raft.storage.checkpoint import TRANSACTION_BYTES, CheckpointSource
 
 TITLE = b"znoded backup\n"

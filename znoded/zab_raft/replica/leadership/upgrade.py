@@ -10,8 +10,8 @@ from twisted.logger import Logger
 
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.machine import LeaderListener, StateMachine
-from znoded.zab_raft.replica.proposals import Proposals
 
 _log = Logger()
 

@@ -14,14 +14,14 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.progress import Mode
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.loop.write_queue import Arrival, WriteQueue
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
-from znoded.zab_raft.replica.spool import SpoolingSource
 from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.replica.sync_counts import SyncCounts
-from znoded.zab_raft.replica.write_queue import Arrival, WriteQueue
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Restart

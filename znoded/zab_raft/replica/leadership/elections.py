@@ -11,12 +11,12 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.candidacy import Candidacy
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.leadership.candidacy import Candidacy
 from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.machine import LeaderListener
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
-from znoded.zab_raft.replica.proposals import Proposals
 from znoded.zab_raft.replica.timings import Timings
 
 #: A TELL frame that a member sends to the voters at each tick while its disk is full, hangs or takes no checkpoint.

@@ -12,8 +12,8 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.membership.changes import demotion, keeps_quorum
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
+from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
 from znoded.zab_raft.replica.machine import LeaderListener, MembershipPlanner, Plan, Refusal
-from znoded.zab_raft.replica.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
 from znoded.zab_raft.replica.removal_notice import Removal
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.

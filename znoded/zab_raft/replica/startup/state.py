@@ -16,7 +16,7 @@ from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.identity import new_cell_id
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
-from znoded.zab_raft.replica.recovery_records import look_for_renewal
+from znoded.zab_raft.replica.recovery.records import look_for_renewal
 from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory

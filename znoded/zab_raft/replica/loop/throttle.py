@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 
 from znoded.fair_queue import FairQueue
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
+from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.machine import Flow
-from znoded.zab_raft.replica.own_proposals import ChangeRequest, OwnProposals, Proposal
 
 #: Parts of the backlog's limit: what session commands may add once writes have stopped, and what may be under way.
 RESERVE_PARTS = 4

@@ -16,8 +16,8 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.quorum import EVERYTHING, joint_committed
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.throttle import Throttle
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 UNLIMITED = EVERYTHING

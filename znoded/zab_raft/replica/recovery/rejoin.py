@@ -16,7 +16,8 @@ from twisted.logger import Logger
 from znoded.volume import paths_in
 from znoded.zab_raft.membership import standing
 from znoded.zab_raft.peers import incarnations
-from znoded.zab_raft.replica import recovery_records, repair
+from znoded.zab_raft.replica.recovery import records as recovery_records
+from znoded.zab_raft.replica.recovery import repair
 from znoded.zab_raft.storage.directory import DataDirectory, take_lock
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.pace import LATENCIES, Pace
-from znoded.zab_raft.replica.read_barrier import Then
+from znoded.zab_raft.replica.loop.read_barrier import Then
 
 _log = Logger()
 

@@ -31,7 +31,7 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import StateDiverged
 from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, FrameRecord, Verdict
 from znoded.zab_raft.replica.machine import DigestListener, StateMachine
-from znoded.zab_raft.replica.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 
 _log = Logger()
 

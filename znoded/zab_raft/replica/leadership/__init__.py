@@ -1,0 +1,1 @@
+"""Elections and handovers, and what else only a leader decides."""

@@ -1,0 +1,1 @@
+"""Finding and repairing damage, and recovery from lost data or a lost quorum."""
