@@ -43,8 +43,9 @@ AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py test
 	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/server/test_tls_sockets.py \
 	tests/migrate/test_data_dir.py tests/net/test_tls_transport.py tests/access/test_tls_tables.py
 # The libraries and the client commands.
+SERVER_ONLY := $(addprefix migrate/,commands.py failure.py member.py peers.py run.py start.py text.py) backup/recover.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
-	$(filter-out $(addprefix znoded/cli/,migrate_%.py recover.py restore.py),$(wildcard znoded/cli/*.py))
+	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py))
 
 # Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.
 unexport PYTHONDONTWRITEBYTECODE

@@ -25,7 +25,7 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 LAYERS = [
     {"forks", "multiplex", "platforms", "input_files", "units", "volume"},
     {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
-    {"tree", "watches", "zab_raft"},
+    {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},
     {"http"},

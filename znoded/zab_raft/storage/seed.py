@@ -1,4 +1,4 @@
-"""Seeds: data directories that hold a state and belong to no cell yet. `replica/startup/bootstrap.py` makes a cell of them.
+"""Seeds: data directories that hold a state and belong to no cluster yet. A bootstrap makes a cluster of them.
 
 A seed is made in place, since its directory may be a mount point with a read-only parent. `meta` is written last, and
 no member starts on a directory that a killed attempt left; another attempt replaces that.
