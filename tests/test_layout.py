@@ -138,7 +138,7 @@ def assigned_attributes(definition: ast.ClassDef) -> set[str]:
 
 
 def test_the_server_does_not_import_the_raft_replica() -> None:
-    to_visit = list((PACKAGE / "server").glob("*.py"))
+    to_visit = list((PACKAGE / "server").rglob("*.py"))
     for importer in to_visit:
         to_visit += modules_imported_by(importer).difference(to_visit)
     assert PACKAGE / "server" / "backend.py" in to_visit

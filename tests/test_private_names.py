@@ -131,7 +131,7 @@ def test_the_installed_release_has_them(module):
 
 def test_pyopenssl_has_the_handles_and_the_functions_of_openssl_that_are_called():
     """Most of the functions are looked up only when a connection fails or closes."""
-    source = "".join(path.read_text() for path in (PACKAGE / "net").glob("*.py"))
+    source = "".join(path.read_text() for path in (PACKAGE / "net").rglob("*.py"))
     called = set(re.findall(r"\blib\.(\w+)", source))
     assert {"SSL_read", "SSL_shutdown"} <= called <= set(dir(_util.lib))
     connection = SSL.Connection(SSL.Context(SSL.TLS_METHOD), None)

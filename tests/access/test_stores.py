@@ -17,8 +17,15 @@ from tests.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig, ConfigError
 from znoded.net.tls.contexts import TlsSettings, make_contexts
-from znoded.net.tls.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
-from znoded.net.tls.key_stores import TlsFilesError, load_keys, load_trusted
+from znoded.net.tls.key_stores import (
+    AS_CLIENT,
+    AS_SERVER,
+    TlsFilesError,
+    choose_keys,
+    load_keys,
+    load_trusted,
+    next_change,
+)
 from znoded.testing.certificates import certificate_pem, key_pem, write
 from znoded.tree.acl import SUPER
 

@@ -9,8 +9,7 @@ from tests.api.test_in_a_cell import FollowersApi
 from znoded.api.dispatch import Api
 from znoded.api.streams import Stream
 from znoded.http import router
-from znoded.net.reactor.scheduled import scheduled
-from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S, scheduler_of
+from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S, scheduled, scheduler_of
 
 COUNT = 40
 LONG_S = 0.015

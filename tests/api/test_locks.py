@@ -15,7 +15,7 @@ from znoded.api import locks
 from znoded.api.backend import Backend
 from znoded.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
-from znoded.net.reactor import wall_clock
+from znoded.net.reactor import interface
 from znoded.tree.history import history
 
 Fields = dict[str, Any]
@@ -373,7 +373,7 @@ class WallClock:
 @pytest.fixture
 def wall(monkeypatch: pytest.MonkeyPatch) -> WallClock:
     clock = WallClock()
-    monkeypatch.setattr(wall_clock, "time", clock)
+    monkeypatch.setattr(interface, "time", clock)
     return clock
 
 

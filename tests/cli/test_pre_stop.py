@@ -4,8 +4,7 @@ import click
 import pytest
 
 from znoded.cli.cluster import pre_stop
-from znoded.cli.cluster.kubernetes_api import replicas_of
-from znoded.cli.cluster.pre_stop import next_step, wait_until_spare
+from znoded.cli.cluster.pre_stop import next_step, replicas_of, wait_until_spare
 from znoded.net.http.remote_readiness import State
 
 

@@ -21,7 +21,7 @@ from tests.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_for_text, wait_for_value
 from tests.tree.test_checkpoint_tables import Checkpoint
 from tests.tree.world import World
-from znoded.cli.backup.liveness import look_for
+from znoded.cli.backup.recover import look_for
 from znoded.command import main
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.options import TreeOptions

@@ -12,7 +12,7 @@ from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks
 from tests.server_process import ROOT, free_port
-from znoded.cli.cluster.drill_clients import longest_gap_s
+from znoded.cli.cluster.drill import longest_gap_s
 
 
 @pytest.fixture

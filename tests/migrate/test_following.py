@@ -22,7 +22,7 @@ from znoded.migrate.live.packets import Kind, encode_sasl
 from znoded.migrate.live.requests import PLACEHOLDER
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import Phase
-from znoded.tree.zookeeper_password import zookeeper_password
+from znoded.tree.sessions import zookeeper_password
 
 OLD_SESSION = Op.CREATE_SESSION, i4(10_000)
 

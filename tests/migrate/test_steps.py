@@ -28,8 +28,8 @@ from znoded.migrate.live.status import GUESSABLE
 from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import set_board
 from znoded.tree.migration.state import Phase
+from znoded.tree.sessions import zookeeper_password
 from znoded.tree.txn_records import TxnRequest
-from znoded.tree.zookeeper_password import zookeeper_password
 
 
 @pytest.fixture

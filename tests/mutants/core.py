@@ -39,7 +39,7 @@ MUTANTS = [
         "pass",
     ),
     Mutant("snapshot-from-before-the-log-is-sent", "leadership.py", "self._log.oldest_index - 1, 1)", "1)"),
-    Mutant("last-vote-counts", "tally.py", "self._votes.setdefault(voter, granted)", "self._votes[voter] = granted"),
+    Mutant("last-vote-counts", "quorum.py", "self._votes.setdefault(voter, granted)", "self._votes[voter] = granted"),
     Mutant(
         "pre-vote-answers-count-as-votes",
         "raft.py",
@@ -182,9 +182,9 @@ MUTANTS = [
     ),
     Mutant(
         "union-majority-elects",
-        "tally.py",
-        "quorum.joint_vote(configuration.voters, configuration.outgoing, self._votes)",
-        "quorum.vote(configuration.deciders, self._votes)",
+        "quorum.py",
+        "joint_vote(configuration.voters, configuration.outgoing, self._votes)",
+        "vote(configuration.deciders, self._votes)",
     ),
     Mutant(
         "union-majority-is-active",

@@ -5,8 +5,8 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.harness import close, create, get_data
 from znoded.feature_level import Level
-from znoded.proxy import copy, digest
-from znoded.proxy.digest import CopyDigest
+from znoded.proxy import copy
+from znoded.proxy.copy import CopyDigest
 from znoded.proxy.feed.wire import index_of
 from znoded.tree import tables
 from znoded.tree.rows import copy_rows
@@ -19,7 +19,7 @@ def whole_digest(tree):
     for table, key, value in copy_rows(tree, 0):
         if table in tables.COMPARED:
             whole.change(table, {key: value})
-    return digest.state_digest(whole._sum, tables.compared_meta(tree))
+    return copy.state_digest(whole._sum, tables.compared_meta(tree))
 
 
 def compare(net, server, between=lambda: None):
@@ -96,8 +96,8 @@ def test_the_work_for_a_digest_follows_the_changes_in_small_steps(net, monkeypat
     server = net.server(A)
     client = server.client()
     server.ask(client, *(create(1, b"/old-%d" % number) for number in range(100)))
-    proxy, counts, digest_as_stored = net.proxy(A), [], digest.digest_as_stored
-    monkeypatch.setattr(digest, "digest_as_stored", lambda items: counts.append(len(items)) or digest_as_stored(items))
+    proxy, counts, digest_as_stored = net.proxy(A), [], copy.digest_as_stored
+    monkeypatch.setattr(copy, "digest_as_stored", lambda items: counts.append(len(items)) or digest_as_stored(items))
     for number in range(30):
         server.ask(client, create(1, b"/new-%d" % number))
     proxy.member.backend._copy.compute_digest(1)

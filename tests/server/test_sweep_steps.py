@@ -5,7 +5,7 @@ import pytest
 from tests.jute.factory import request
 from tests.server.harness import OPEN_ACL, House, i4, string
 from znoded.jute.ops import CreateFlags, Op
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.monitors import housekeeping
 from znoded.tree.sweep import sweep_candidates
 

@@ -25,7 +25,7 @@ from tests.zab_raft.core.history import Violation
 from znoded.daemon.front_end import FrontEnd
 from znoded.member.heard_sessions import HeardSessions
 from znoded.member.leadership import Leadership
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.delivery import set_watches
 from znoded.server.delivery.delivery import Delivery
 from znoded.server.delivery.flusher import Flusher

@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING
 from tests.simulation.line import Line
 from tests.simulation.trouble import ELECTION_MS, TICK_MS
 from tests.zab_raft.core.history import require
-from znoded.server.sessions.leases import SLACK_MS
+from znoded.server.sessions.leases import SLACK_MS, silent_at_ms
 from znoded.server.sessions.reports import report_interval_ms
-from znoded.server.sessions.silence import silent_at_ms
 
 if TYPE_CHECKING:
     from tests.simulation.proxies import Proxies

@@ -9,7 +9,7 @@ from typing import Any
 
 from znoded.config import Config, Limits
 from znoded.metrics.metric import Metric
-from znoded.status.ensemble import Ensemble, Peer
+from znoded.status.server_view import Ensemble, Peer
 from znoded.status.stats import RequestStats
 from znoded.watches.table import Watches
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded.admin.load_paths import folded
+from znoded.admin.load import folded
 from znoded.status.cluster_survey import ANSWER_BYTES
 from znoded.status.load import recording, sampler
 from znoded.status.load.recording import Recording

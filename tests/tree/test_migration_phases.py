@@ -33,9 +33,8 @@ from znoded.tree.proposals import (
 )
 from znoded.tree.reconfig import CONFIG, check_request
 from znoded.tree.refusal import Refused
-from znoded.tree.sessions import password_if_not_over
+from znoded.tree.sessions import password_if_not_over, zookeeper_password
 from znoded.tree.znode import data_of, mzxid_of
-from znoded.tree.zookeeper_password import zookeeper_password
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.directory import Origin
 

@@ -22,8 +22,8 @@ from znoded.tree.migration.state import Phase
 from znoded.tree.options import TreeOptions
 from znoded.tree.receipts import receipts_command
 from znoded.tree.reconfig import CONFIG
+from znoded.tree.sessions import zookeeper_password
 from znoded.tree.znode import data_of, parsed_stat, stat_of, version_of, with_version
-from znoded.tree.zookeeper_password import zookeeper_password
 
 KERBEROS = only(b"kerberos", b"ops")
 

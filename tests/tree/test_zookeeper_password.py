@@ -1,7 +1,7 @@
 """The session passwords of ZooKeeper, against those that real servers gave."""
 
 from tests.migrate import files
-from znoded.tree.zookeeper_password import zookeeper_password
+from znoded.tree.sessions import zookeeper_password
 
 
 def test_positive_and_negative_ids_give_the_recorded_passwords(tmp_path):

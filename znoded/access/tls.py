@@ -7,7 +7,7 @@ from typing import Any
 from znoded.access.logins import with_superuser
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
 from znoded.net.tls.distinguished_name import subject_of
 from znoded.net.tls.key_stores import Password

@@ -11,7 +11,7 @@ from znoded.admin.znodes import version_fields
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.tree.acl import Identities
 from znoded.tree.history.authors import decode_author
 from znoded.tree.history.block import Block, ChangeKind

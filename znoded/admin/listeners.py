@@ -21,7 +21,7 @@ from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
 from znoded.metrics.metric import Metric, MetricSource
 from znoded.net.listen import Listener
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.status.certificates import CertificateExpiry
 from znoded.status.prometheus import MetricCollector, ZooKeeperCollector, server_metrics
 from znoded.status.server_status import ServerStatus

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.status.cluster_survey import ClusterSurvey, Reply
 from znoded.status.load.recording import MIN_SLICE_S, TOPIC
 from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned

@@ -12,7 +12,7 @@ from znoded.admin.status import refreshed
 from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unknown
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import SessionTracker
 from znoded.status.four_letter_words import Words
 from znoded.status.server_view import ConnectionView

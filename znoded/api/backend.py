@@ -6,14 +6,14 @@ from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from znoded.api import errors
+from znoded.api.errors import named_errors
 from znoded.api.items import Fields
-from znoded.api.read_errors import named_errors
 from znoded.api.waiting import PATIENCE_S, WAKE_LANE, Waiting
 from znoded.http.reads import READ_LANE, Reads
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
-from znoded.net.reactor.scheduled import scheduled
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.scheduler import scheduled
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend as Log
 from znoded.server.limiter import Limiter

@@ -1,12 +1,43 @@
-"""The named errors of the API. Each says what happened and what to do about it."""
+"""The named errors of the API, and which one a refused read gets. Each says what happened and what to do about it."""
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
+from znoded.http.errors import RouteError
+from znoded.http.reads import history_errors
 from znoded.jute.errors import ErrorCode
+from znoded.tree.history.history import Compacted, FutureRevision
+from znoded.tree.history.segment import Unreadable
+
+
+def named(error: RouteError) -> ApiError:
+    """The API's name for an error of `Reads`."""
+    match error.__cause__, error.code:
+        case Compacted(oldest=oldest), _:
+            return compacted(oldest)
+        case FutureRevision(current=current), _:
+            return future_revision(current)
+        case Unreadable(), _:
+            return busy()
+        case _, "no_node":
+            return no_such_key(str(error.body["key"]))
+        case _, "no_auth":
+            return no_auth(str(error.body["key"]))
+    return not_leader()
+
+
+@contextmanager
+def named_errors() -> Iterator[None]:
+    """Around calls of `Reads` and of the history."""
+    try:
+        with history_errors():
+            yield
+    except RouteError as error:
+        raise named(error) from None
 
 
 class ApiError(Exception):

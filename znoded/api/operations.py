@@ -8,8 +8,8 @@ from twisted.internet.defer import CancelledError
 
 from znoded.api import errors
 from znoded.api.backend import Backend
+from znoded.api.errors import named, named_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
-from znoded.api.read_errors import named, named_errors
 from znoded.api.sessions import Sessions, secret_of
 from znoded.api.subtree_delete import delete_subtree
 from znoded.api.waiting import PATIENCE_S

@@ -8,9 +8,9 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from znoded.api.backpressure import Unread
+from znoded.api.errors import named_errors
 from znoded.api.groups import Group
 from znoded.api.lines import EncodedRevision
-from znoded.api.read_errors import named_errors
 from znoded.tree.acl import Identities
 from znoded.tree.tree import Tree
 

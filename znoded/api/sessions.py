@@ -8,7 +8,7 @@ import hmac
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.jute.primitives import LONG
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import LiveSession
 from znoded.tree.proposals import close_unconnected
 from znoded.tree.sessions import Session, password_if_not_over, session_password

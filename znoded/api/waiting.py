@@ -11,9 +11,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.api import errors
-from znoded.net.reactor.scheduled import scheduled
-from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.scheduler import scheduled, scheduler_of
 from znoded.server.subscribers import Subscribers
 from znoded.tree.tree import Tree
 

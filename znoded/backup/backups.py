@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from znoded import __version__
 from znoded.jute.primitives import LONG
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.tree.tables import META
 from znoded.tree.tree import Tree
 from znoded.zab_raft.errors import CheckpointFailed

@@ -22,7 +22,7 @@ from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
 from znoded.config.schema import BackupConfig
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica

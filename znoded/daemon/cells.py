@@ -28,7 +28,7 @@ from znoded.daemon.native_api import api_backend
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.service import Process
 from znoded.metrics.metric import Metric
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.proxy.cells.api import SharedSite
 from znoded.proxy.cells.cell import Cell

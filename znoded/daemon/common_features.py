@@ -20,7 +20,7 @@ from znoded.daemon.native_api import api_backend
 from znoded.daemon.service import Process
 from znoded.http.router import Router
 from znoded.net.listen import Listener, reached_at
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.listener import listen_for_proxies
 from znoded.proxy.workers.pool import Pool
 from znoded.server.drain import Drainable

@@ -21,7 +21,7 @@ from znoded.migrate.live.listener import MigrationListener
 from znoded.net.open_files import grow_table, room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.process.exit import exit_in_failure
 from znoded.proxy.cells.router import Router
 from znoded.proxy.feed.feed import Feed, takes_proxies
@@ -39,10 +39,10 @@ from znoded.server.drain import Drainable, drain_before_stop
 from znoded.server.handshake import Handshake, new_mark
 from znoded.server.limiter import Limiter
 from znoded.server.listeners import Listeners
+from znoded.server.metrics import namespace_metrics
 from znoded.server.monitors.alarms import Alarms
 from znoded.server.monitors.housekeeping import Housekeeping
 from znoded.server.monitors.leader import LeaderMonitor
-from znoded.server.namespace_metrics import namespace_metrics
 from znoded.server.requests.answers import Answers
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.requests.queue import RequestQueue

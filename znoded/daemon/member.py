@@ -55,7 +55,7 @@ from znoded.migrate.in_place.handover import BoardAccess, Handover
 from znoded.migrate.in_place.routes import InPlace
 from znoded.migrate.live.routes import Migration
 from znoded.migrate.live.wiring import make_control
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.cluster_proxies import ClusterProxies
 from znoded.server.availability import Availability
 from znoded.server.listeners import Listeners

@@ -23,7 +23,7 @@ from znoded.daemon.common_features import (
 from znoded.daemon.features import Feature, metrics_of
 from znoded.daemon.front_end import FrontEnd, Hosting, Role
 from znoded.daemon.service import Process
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.copy import Front
 from znoded.proxy.health import ProxyHealth
 from znoded.proxy.identity import ProxyIdentity

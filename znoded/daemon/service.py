@@ -21,7 +21,7 @@ from znoded.config.values import place_of
 from znoded.daemon.features import Feature, drain_features, start_features, stop_features
 from znoded.daemon.options import OVERRIDDEN, FrontEndOptions
 from znoded.net.reactor.choice import set_up_reactor
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.process.exit import exit_in_failure, exit_on_fatal_errors, limit_stop, until_next_signal
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.process.memory import MemoryLimit, process_limit, share_one_heap

@@ -10,7 +10,7 @@ from znoded.config.memory import process_count
 from znoded.config.proxy_file import HISTORY_BYTES
 from znoded.daemon.front_end import Hosting
 from znoded.daemon.proxy import Proxy, assemble_proxy
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.wire import index_of
 from znoded.proxy.link import Route
 from znoded.proxy.workers.progress import ParentFeed

@@ -27,7 +27,7 @@ from znoded.daemon.proxy import Proxy
 from znoded.daemon.worker import assemble_worker
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.process.json_log import JsonFileObserver

@@ -21,7 +21,7 @@ from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.http.channel import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 from znoded.net.rate_limited_log import ClientLog
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 ADMIN_CONNECTIONS = 48
 METRICS_CONNECTIONS = 16

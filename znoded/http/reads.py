@@ -14,8 +14,8 @@ from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.task import deferLater
 
 from znoded.http.errors import RouteError, unavailable
-from znoded.net.reactor.scheduled import scheduled
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.scheduler import scheduled
 from znoded.tree.acl import READ, Acls, Identities, allowed
 from znoded.tree.history.history import Compacted, FutureRevision, PastNode
 from znoded.tree.history.segment import Unreadable

@@ -18,7 +18,7 @@ from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
 from znoded.member.membership import configured_roster
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.state import ServerState
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership import server_lines

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.member.membership import roster_command
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.state import tree_options
 from znoded.tree.commands import SESSION_SLICE, TIME_BYTES, with_time

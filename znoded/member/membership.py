@@ -17,7 +17,7 @@ from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights
 from znoded.tree.refusal import Refused

@@ -13,7 +13,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import ReconfigRequest
 from znoded.member.membership import check_members
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import Host
 from znoded.server.sessions.local_session import LocalSession, NotWritten, OutcomeUnknown

@@ -12,7 +12,7 @@ from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
 from znoded.member.membership import configured_roster
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers

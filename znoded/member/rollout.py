@@ -21,7 +21,7 @@ from znoded.config import Config
 from znoded.http.errors import bad_request
 from znoded.http.route import Call, Reply
 from znoded.net.http.remote_readiness import REVISION_HEADER, Readiness, State, readiness_at
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: An outage counts after so long, since members that start together have to elect first. A survey counts for as long.
 OUTAGE_S = 5.0

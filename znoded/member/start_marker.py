@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from twisted.internet.task import LoopingCall
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.volume import CATCHING_UP_FILE
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files

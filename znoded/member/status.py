@@ -16,8 +16,7 @@ from znoded.metrics.metric import Metric
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.metrics import sync_metrics
-from znoded.status.ensemble import Ensemble, Peer
-from znoded.status.server_view import AvailabilityView, ListenersView, StateView
+from znoded.status.server_view import AvailabilityView, Ensemble, ListenersView, Peer, StateView
 from znoded.tree import reconfig
 from znoded.zab_raft.replica.replica import Replica
 

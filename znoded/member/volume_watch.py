@@ -10,7 +10,7 @@ from typing import Any
 from twisted.internet.task import LoopingCall
 from twisted.internet.threads import deferToThreadPool
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.directory import DataDirectory

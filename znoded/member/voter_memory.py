@@ -7,8 +7,7 @@ from collections.abc import Callable
 from twisted.internet.task import LoopingCall
 
 from znoded.feature_level import Level
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.tree import memory
 from znoded.tree.tree import Tree
 from znoded.zab_raft.peers.wire import FrameKind

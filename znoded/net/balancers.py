@@ -20,7 +20,7 @@ from twisted.python.failure import Failure
 from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import InvalidHeader, may_be_header, parse_header
 from znoded.net.rate_limited_log import ClientLog
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: So many connections may wait for their header even when the listener is full.
 WAITING_LEAST = 32

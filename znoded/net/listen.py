@@ -27,7 +27,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.net.balancers import Balancers
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings
 from znoded.net.tls.transport import TlsFactory
 

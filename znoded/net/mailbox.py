@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: Sockets in one datagram, and the size of its text.
 SOCKETS_MOST = 32

@@ -24,8 +24,8 @@ from zope.interface import implementer
 from znoded.net.open_files import room_for_connections
 from znoded.net.polled_transport import PolledServer
 from znoded.net.reactor.choice import has_epoll
+from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
 
 RECEIVE_BYTES = 64 * 1024
 #: Sockets read before the reactor has its turn again.

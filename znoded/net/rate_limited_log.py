@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.logger import Logger, LogLevel
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 PERIOD_S = 60.0
 #: Of a period each.

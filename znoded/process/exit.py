@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IReactorCore
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 EXIT_STATUS = 1
 #: How long the rest of the process may take to wind up; what failed may be what it waits for.

@@ -14,7 +14,7 @@ from twisted.internet.process import reapProcessHandlers
 from twisted.internet.task import LoopingCall
 from twisted.logger import ILogObserver, Logger, textFileLogObserver
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.process.json_log import JsonFileObserver, JsonSyslogObserver
 from znoded.process.log_file import LogFile
 

@@ -1,4 +1,7 @@
-"""A proxy's copy of the tree: built from a snapshot, moved on by committed commands, with its history in memory."""
+"""A proxy's copy of the tree: built from a snapshot, moved on by committed commands, with its history in memory.
+
+Its state digest is the same number that a member gets from its checkpoint.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +16,49 @@ from twisted.logger import Logger
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
-from znoded.proxy.digest import CopyDigest
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Batch
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.wire import UNKNOWN, Position, ProxyStatus
 from znoded.server.state import ServerState
+from znoded.tree import tables
 from znoded.tree.differences import State, differences
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES, ReadTable
 from znoded.tree.tree import Tree
+from znoded.zab_raft.storage.checkpoint import digest_as_stored
+from znoded.zab_raft.storage.table_digests import state_digest
+
+
+class CopyDigest:
+    """The compared tables as of the last `follow`, and the sum of their checksums.
+
+    The cost follows the changes, not the size of the tree. Paths and znodes are the tree's own objects, not copies.
+    """
+
+    def __init__(self) -> None:
+        self.tables: dict[bytes, dict[bytes, bytes]] = {table: {} for table in tables.COMPARED}
+        self._sum = 0
+
+    def change(self, table: bytes, changes: Mapping[bytes, bytes | None]) -> None:
+        """None deletes a key."""
+        rows = self.tables[table]
+        added = [(key, value) for key, value in changes.items() if value is not None]
+        self._sum += digest_as_stored(added) - digest_as_stored([(key, rows[key]) for key in changes if key in rows])
+        rows.update(added)
+        if len(added) < len(changes):
+            for key in [key for key, value in changes.items() if value is None]:
+                rows.pop(key, None)
+
+    def follow(self, tree: Tree) -> None:
+        """Take over what has changed in the tree."""
+        for table, changes in tables.take_compared(tree).items():
+            self.change(table, changes)
+
+    def value(self, tree: Tree) -> int:
+        self.follow(tree)
+        return state_digest(self._sum, tables.compared_meta(tree))
+
 
 #: The commands that may collect while a snapshot comes in.
 HELD_BYTES_LIMIT = 1 << 30

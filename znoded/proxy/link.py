@@ -12,7 +12,7 @@ from twisted.internet.protocol import Factory
 from znoded.access.peer_credentials import peer_tls, proxy_secret
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.zab_raft.peers.connection import PeerConnection

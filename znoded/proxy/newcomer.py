@@ -13,7 +13,7 @@ from twisted.internet.task import LoopingCall
 
 from znoded.config import Config
 from znoded.config.proxy_file import HISTORY_BYTES
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.link import route_of
 from znoded.proxy.search import Search
 from znoded.proxy.upstream import Upstream

@@ -13,7 +13,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from znoded.jute.primitives import LONG, JuteError, Reader
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
 from znoded.proxy.link import Link, LinkFactory, Route

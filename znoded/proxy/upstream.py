@@ -17,9 +17,7 @@ from twisted.logger import Logger
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.metrics.histogram import Histogram
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
-from znoded.proxy.addresses import Addresses
+from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.proxy.copy import Copy, Front
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
@@ -27,7 +25,7 @@ from znoded.proxy.link import Link, Route
 from znoded.proxy.proposals import Proposals
 from znoded.proxy.reads import Reads, Then
 from znoded.proxy.report_link import ReportLink, either
-from znoded.proxy.search import SPARE_S, Search
+from znoded.proxy.search import SPARE_S, Addresses, Search
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.zab_raft.replica.waiters import Waiters
 

@@ -16,9 +16,8 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
 from znoded.net.proxy_header import may_be_header
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.cluster_probe import answer_to

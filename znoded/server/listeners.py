@@ -15,7 +15,7 @@ from znoded.config import ClientConfig
 from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, is_plain_socket, listen_all
 from znoded.net.polling import SocketPoller
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import ReloadingContext
 from znoded.net.tls.transport import TlsFactory
 from znoded.server.connection import ClientConnection, Host

@@ -1,4 +1,7 @@
-"""The metrics of any front end, member or proxy. Each collector takes the parts that it reads."""
+"""The metrics of any front end, member or proxy. Each collector takes the parts that it reads.
+
+Anybody may read metrics, so those by top-level znode name only what anybody could list.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import fields
 from typing import Any
 
+from znoded.access import logins
+from znoded.access.viewer import Viewer, needs_certificate
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
@@ -18,12 +23,25 @@ from znoded.server.requests.read_gate import ReadGate
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.resumes import Resumes
+from znoded.server.state import ServerState
 from znoded.status.server_status import node_count
 from znoded.status.stats import ServerStats
 from znoded.tree import memory
 from znoded.tree.keyspace import NO_LIMIT
 from znoded.tree.tree import Tree
 from znoded.watches.table import Watches
+
+
+def namespace_metrics(state: ServerState) -> Iterator[Metric]:
+    """The name of a tenant is in other metrics already."""
+    tree, config = state.tree, state.config
+    serves_anybody = not needs_certificate(config.client, None) and (
+        "ip" in config.auth.require or logins.has_required((), config.auth)
+    )
+    may_list = serves_anybody and (config.auth.skip_acl or Viewer(()).may_read(tree, b"/"))
+    tenants = tree.tenants.by_name if tree.tenants else {}
+    return state.load.namespaces.metrics(lambda name: may_list or name in tenants)
+
 
 #: The Stat and the length of the data, which do not count as data.
 NODE_OVERHEAD_BYTES = 72

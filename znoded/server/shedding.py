@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from twisted.logger import Logger
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import OPEN, ClientConnection

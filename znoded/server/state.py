@@ -9,7 +9,7 @@ from random import Random
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
 from znoded.net.rate_limited_log import ClientLog
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.admission import Admission, Occupancy
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import SessionTracker

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.connection import ClientConnection
 from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState

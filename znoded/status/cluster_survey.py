@@ -33,7 +33,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.status.survey_messages import ANSWER_BYTES as ANSWER_BYTES
 from znoded.status.survey_messages import QUESTION_BYTES as QUESTION_BYTES
 from znoded.status.survey_messages import Ask, Row, Rows, decode, encode_ask, encode_rows

@@ -6,13 +6,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from znoded.metrics.metric import monitor_values
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
-from znoded.status.ensemble import Peer
 from znoded.status.four_letter_words import OP_NAMES, Words
 from znoded.status.process import environment, version_text
 from znoded.status.server_status import READ_ONLY, ServerStatus
-from znoded.status.server_view import ConnectionView
+from znoded.status.server_view import ConnectionView, Peer
 
 Answer = dict[str, object]
 #: ZooKeeper's value for a size that it has not measured.

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
 from znoded.status.process import environment
 from znoded.status.reports import long_hex

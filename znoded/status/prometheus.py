@@ -11,8 +11,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from znoded.metrics.histogram import BOUNDS_S, Histogram
-from znoded.metrics.metric import PARENT, Kind, Metric, MetricSource, gauge
-from znoded.metrics.summary import Summary
+from znoded.metrics.metric import PARENT, Kind, Metric, MetricSource, Summary, gauge
 from znoded.status.server_status import ServerStatus
 
 PREFIX = "znoded_"

@@ -1,16 +1,39 @@
-"""The parts of a server as the words, commands and metrics read them. Times are ms of the monotonic clock."""
+"""The server and its cluster as four-letter words, commands and metrics read them. Times are monotonic ms."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence, Sized
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from znoded.config import Config
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
-from znoded.status.ensemble import Ensemble
 from znoded.status.stats import RequestStats
 from znoded.tree.tree import Tree
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """One `server.N` line. `client` is HOST:PORT or empty. `is_synced` is known at the leader only."""
+
+    number: int
+    host: str
+    peer_port: int
+    election_port: int
+    client: str
+    is_voter: bool
+    is_synced: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Ensemble:
+    """`own` is None at a member that was removed, `leader` while none is known. `text` is `/zookeeper/config`."""
+
+    peers: Sequence[Peer]
+    own: Peer | None
+    leader: Peer | None
+    text: str
 
 
 class LiveView(Protocol):

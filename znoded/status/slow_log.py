@@ -10,7 +10,7 @@ from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.metrics.histogram import Histogram
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 

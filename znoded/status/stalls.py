@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 INTERVAL_S = 0.1
 #: A timer that is later than this counts as a stall. It is one of the histogram's bounds.

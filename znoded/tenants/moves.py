@@ -13,7 +13,7 @@ from twisted.logger import Logger
 
 from znoded.jute.ops import EventType
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection

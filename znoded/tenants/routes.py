@@ -18,7 +18,7 @@ from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import encode_strings
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.tenants.moves import TenantMoves
 from znoded.tree.moves import commands
 from znoded.tree.moves.commands import MAX_NUMBER, Step, end_sessions, occupied_path, why_no_moves

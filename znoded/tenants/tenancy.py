@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from znoded.access.rates import Bucket
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.state import ServerState

@@ -1,6 +1,8 @@
 """multi: several writes and checks as one (protocol facts 8).
 
 Each is carried out at once, so that the next ones see it, and all are undone if one is refused.
+
+A check is a condition that a znode exists and has some version.
 """
 
 from __future__ import annotations
@@ -11,17 +13,32 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
-from znoded.tree.check import check
+from znoded.tree.acl import READ
 from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
+from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, multi_ops
 from znoded.tree.set_data import set_data
 from znoded.tree.undo import Undo
+from znoded.tree.znode import version_of
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
+
+
+def check(tree: Tree, path: bytes, version: int) -> None:
+    """Refuse unless the znode is there and its version is `version` or that is -1."""
+    if tree.tenants is not None:
+        tree.require_role(READ, path)
+    node = tree.nodes.get(path)
+    if node is None:
+        raise Refused(ErrorCode.NO_NODE if check_path(path) else ErrorCode.BAD_ARGUMENTS)
+    tree.require(READ, path)
+    if version != -1 and version != version_of(node):
+        raise Refused(ErrorCode.BAD_VERSION)
+
 
 _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
 _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (

@@ -13,10 +13,26 @@ from znoded.tree import lock_delay
 from znoded.tree.delete import remove_node
 from znoded.tree.history.authors import Cause, encode_author, with_cause
 from znoded.tree.refusal import Refused
-from znoded.tree.zookeeper_password import zookeeper_password
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
+
+
+_SECRET = 0xB3415C00
+#: Of the linear congruential generator that Java's `Random` is specified to be.
+_MULTIPLIER, _INCREMENT, _MASK = 0x5DEECE66D, 11, (1 << 48) - 1
+_WORDS = 4
+
+
+def zookeeper_password(session_id: int) -> bytes:
+    """The 16 bytes that open this session at any ZooKeeper server: no secret, as they follow from its id alone."""
+    state = (session_id ^ _SECRET ^ _MULTIPLIER) & _MASK
+    password = b""
+    for _ in range(_WORDS):
+        state = (state * _MULTIPLIER + _INCREMENT) & _MASK
+        password += (state >> 16).to_bytes(4, "little")
+    return password
+
 
 PASSWORD_BYTES = 16
 #: The low bits of an attach, which tell the member that the connection came to, and those above, which are its mark.

@@ -17,7 +17,7 @@ from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.migrate.live.packets import Kind
-from znoded.tree.zookeeper_password import zookeeper_password
+from znoded.tree.sessions import zookeeper_password
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

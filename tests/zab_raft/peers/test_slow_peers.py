@@ -14,12 +14,11 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
-from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S
+from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, Outlet
 from znoded.zab_raft.peers.gate import NOT_IN_A_CELL_YET, Gate
 from znoded.zab_raft.peers.handshake import Hello
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.peers.outlet import Outlet
 from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, RefusalLog
 
 OWN = Identity(bytes(range(16)), 1, 1, bytes(16))
@@ -147,7 +146,7 @@ class PlainTransport(StringTransport):
 
 
 def test_a_socket_that_fails_ends_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("znoded.zab_raft.peers.outlet.sender_for", DirectSender)
+    monkeypatch.setattr("znoded.zab_raft.peers.connection.sender_for", DirectSender)
     transport: Any = PlainTransport()  # type: ignore[no-untyped-call]
     out = Outlet(transport, 10)
     out.send(b"x")

@@ -7,11 +7,11 @@ from functools import wraps
 from typing import Protocol, TypeVar
 
 from znoded.api import errors
-from znoded.api.read_errors import named
+from znoded.api.errors import named
 from znoded.http.errors import RouteError
 from znoded.http.reads import SLICE, Reads
 from znoded.http.route import Answer, Call
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 
 #: How long a read waits for the leader's confirmation before it is answered as stale.
 CONFIRM_TIMEOUT_S = 1.5

@@ -1,23 +1,27 @@
 """`znoded recover`: what one member has after a loss of quorum, and a new cluster out of it if that is wanted.
 
 It works on the data directory of a member that is stopped. What it does there is in `zab_raft.replica.quorum_loss`.
+
+First it checks that the lost members answer neither at their peer address nor at their client address.
 """
 
 from __future__ import annotations
 
 import os
 import pwd
+import re
 import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import click
 
 from znoded import __version__
-from znoded.cli.backup.liveness import Sign, look_for
+from znoded.config.addresses import split_address
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import DirectoryError, StorageError
@@ -25,6 +29,70 @@ from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
 from znoded.zab_raft.replica.recovery.records import Renewal
 from znoded.zab_raft.replica.recovery.repair import read_repair
+
+#: More than the second after which a lost packet of a connection is sent again.
+TIMEOUT_S = 3.0
+ANSWER_BYTES_MOST = 1 << 14
+_MODE = re.compile(rb"^Mode: (\S+)$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Sign:
+    """What was found of a member: `peer_answers`, and how it calls itself to clients, empty if it does not say.
+
+    What listens at the clients' address and does not say what it is may be something else, such as a balancer.
+    """
+
+    member: Member
+    peer_answers: bool
+    mode: str
+
+    @property
+    def leads(self) -> bool:
+        """It leads a cell: it has had a majority just now."""
+        return self.mode == "leader"
+
+    @property
+    def text(self) -> str:
+        """A line for the operator."""
+        signs = []
+        if self.peer_answers:
+            signs.append(f"something answers at {self.member.peer}")
+        if self.mode:
+            signs.append(f"at {self.member.client} it says that it is a {self.mode}")
+        return f"member {self.member.number}: {', and '.join(signs)}"
+
+
+def look_for(member: Member) -> Sign | None:
+    """What is found of a member; None if it does not answer. It may be well, and the network be in the way."""
+    sign = Sign(member, _listens(member.peer), _mode(member.client) if member.client else "")
+    return sign if sign.peer_answers or sign.mode else None
+
+
+def _listens(address: str) -> bool:
+    try:
+        _connected(address).close()
+    except OSError:
+        return False
+    return True
+
+
+def _mode(address: str) -> str:
+    """What the word `srvr` tells; empty if nobody knows it there."""
+    with suppress(OSError), _connected(address) as connection:
+        connection.sendall(b"srvr")
+        answer = b""
+        while len(answer) < ANSWER_BYTES_MOST and (part := connection.recv(4096)):
+            answer += part
+        if match := _MODE.search(answer):
+            return match[1].decode(errors="replace")
+    return ""
+
+
+def _connected(address: str) -> socket.socket:
+    host, port = split_address(address)
+    return socket.create_connection((host.strip("[]"), port), TIMEOUT_S)
+
 
 MS_PER_S = 1000
 

@@ -15,8 +15,15 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from cryptography.x509 import Certificate
 
 from znoded.input_files import MAX_STORE_BYTES, read_text
-from znoded.net.tls.key_choice import AS_CLIENT, choose_keys
-from znoded.net.tls.key_stores import TlsFilesError, is_binary_store, load_keys, load_trusted, with_password
+from znoded.net.tls.key_stores import (
+    AS_CLIENT,
+    TlsFilesError,
+    choose_keys,
+    is_binary_store,
+    load_keys,
+    load_trusted,
+    with_password,
+)
 
 
 def client_context(

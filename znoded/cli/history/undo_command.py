@@ -14,9 +14,16 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.admin_client import DEFAULT_URL, URL_VARIABLE, AdminClient, AdminError, admin_client
+from znoded.cli.connection.admin_client import (
+    DEFAULT_URL,
+    URL_VARIABLE,
+    AdminClient,
+    AdminError,
+    admin_client,
+    given_files,
+    use_files,
+)
 from znoded.cli.connection.admin_discovery import ADMIN_KEY, ask_server, environment_of, has_session, reached
-from znoded.cli.connection.admin_tls import given_files, use_files
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.zk_client import Connection

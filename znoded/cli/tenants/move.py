@@ -12,8 +12,14 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options, authorization_of
-from znoded.cli.connection.admin_tls import admin_tls_options, side_tls_options
+from znoded.cli.connection.admin_client import (
+    AdminClient,
+    AdminError,
+    admin_options,
+    admin_tls_options,
+    authorization_of,
+    side_tls_options,
+)
 from znoded.cli.output import counted, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds

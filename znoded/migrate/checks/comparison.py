@@ -30,7 +30,7 @@ from znoded.migrate.live.link import Link
 from znoded.migrate.live.resync import Dump, Resync, tree_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.tree_copy import copy_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
 from znoded.tree.znode import pzxid_of

@@ -19,7 +19,7 @@ from zope.interface import implementer
 
 from znoded.config.addresses import split_address
 from znoded.migrate.live.follower import Connect
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import release_text
 from znoded.tree.sessions import as_long

@@ -21,8 +21,7 @@ from znoded.migrate.checks.whereabouts import Strays, Whereabouts
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Stage
 from znoded.migrate.live.rounds import Rounds
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers

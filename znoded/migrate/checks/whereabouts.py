@@ -19,8 +19,7 @@ from twisted.internet.defer import Deferred
 
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import note

@@ -25,12 +25,11 @@ from znoded.tree import keyspace, memory, quota
 from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import Session, as_long, split_id
+from znoded.tree.sessions import Session, as_long, split_id, zookeeper_password
 from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.tables import mark_all_dirty
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
-from znoded.tree.zookeeper_password import zookeeper_password
 
 _NO_DATA = encode_buffer(b"")
 #: Of a new server's /zookeeper/config. What an ensemble has there are its own addresses, where Curator would go.

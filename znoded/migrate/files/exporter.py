@@ -15,10 +15,9 @@ from znoded.migrate.files.data_dir import FOLDER
 from znoded.platforms import fsync
 from znoded.tree.create import CONTAINER
 from znoded.tree.lock_delay import ROOT as LOCK_DELAY
-from znoded.tree.sessions import Session, split_id
+from znoded.tree.sessions import Session, split_id, zookeeper_password
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
-from znoded.tree.zookeeper_password import zookeeper_password
 from znoded.volume import contents_of
 from znoded.zab_raft.storage.files import Files
 

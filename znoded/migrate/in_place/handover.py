@@ -13,8 +13,7 @@ from twisted.logger import Logger
 from znoded.feature_level import Level
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.live.control import StepRefused
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.server.availability import Availability
 from znoded.tree.migration.board import Board

@@ -31,8 +31,7 @@ from znoded.migrate.live.redaction import without_hidden_paths
 from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of
 from znoded.migrate.live.tree_copy import copy_of
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers

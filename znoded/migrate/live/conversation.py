@@ -11,7 +11,7 @@ from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from znoded.migrate.live.follower import Connect
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 TICK_MS, CONNECT_MS, SILENCE_MS = 500, 3_000, 10_000
 REFUSED = "the port is closed"

@@ -25,8 +25,7 @@ from znoded.migrate.live.link import Link, Stage
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.old_servers import decode_servers
 from znoded.migrate.live.resync import Resync
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW

@@ -18,7 +18,7 @@ from znoded.migrate.live.control import Control
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.quorum_tls import QuorumContexts
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.zab_raft.peers.dialler import endpoint_to

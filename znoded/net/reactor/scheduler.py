@@ -2,6 +2,8 @@
 
 Work that arrives runs at once while the turn's budget lasts. The rest is queued in lanes, one for each kind of work.
 Lanes get equal time, so a probe or a small read does not wait behind a thousand large lists.
+
+Coroutines resume through it too, so that those which wait for one event do not all run at once.
 """
 
 from __future__ import annotations
@@ -9,12 +11,26 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
+
+T = TypeVar("T")
+
+
+def scheduled(reactor: Reactor, event: Deferred[T], lane: Hashable) -> Deferred[T]:
+    """Fires with the result of `event` when the turn's budget has room. Cancelling it cancels `event`."""
+    resumed: Deferred[T] = Deferred(lambda _resumed: event.cancel())
+
+    def queue(result: Any) -> None:
+        scheduler_of(reactor).run(lambda: None if resumed.called else resumed.callback(result), lane)
+
+    event.addBoth(queue)
+    return resumed
+
 
 #: For the work that arrives in one turn.
 BUDGET_S = 0.02

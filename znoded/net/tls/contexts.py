@@ -24,15 +24,18 @@ from zope.interface import implementer
 from znoded.input_files import read_pem_or_der
 from znoded.net.reloaded import Reloaded
 from znoded.net.tls.distinguished_name import subject_rfc2253
-from znoded.net.tls.key_choice import AS_CLIENT, AS_SERVER, choose_keys, next_change
 from znoded.net.tls.key_derivation import check_pem_keys
 from znoded.net.tls.key_stores import (
+    AS_CLIENT,
+    AS_SERVER,
     KeyEntry,
     Password,
     TlsFilesError,
+    choose_keys,
     is_binary_store,
     load_keys,
     load_trusted,
+    next_change,
     pem_certificates,
     with_password,
 )

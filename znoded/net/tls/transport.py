@@ -19,8 +19,8 @@ from zope.interface import implementer
 from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
+from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
 from znoded.net.tls.contexts import TlsConnection, explained
 from znoded.net.tls.records import Records, UnwantedRequestError
 

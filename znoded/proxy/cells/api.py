@@ -15,15 +15,15 @@ from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.calls import Call
 from znoded.api.dispatch import Api
-from znoded.api.identity import identities_of
 from znoded.api.items import Fields, text_of
 from znoded.api.metrics import connection_metrics, request_metrics, stream_metrics
+from znoded.api.request import identities_of
 from znoded.api.sessions import has_ended, is_issued, is_open
 from znoded.api.site import ApiSite
 from znoded.http.reads import READ_LANE
 from znoded.metrics.metric import Metric
-from znoded.net.reactor.scheduled import scheduled
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.scheduler import scheduled
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Unplaced, maybe_in
 from znoded.proxy.cells.router import Router

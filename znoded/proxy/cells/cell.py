@@ -8,7 +8,7 @@ from functools import partial
 
 from twisted.internet.defer import Deferred
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.health import ProxyHealth
 from znoded.proxy.status import UpstreamStatus
 from znoded.proxy.upstream import Upstream

@@ -11,7 +11,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Placements, Unplaced, maybe_in
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection

@@ -15,7 +15,7 @@ from znoded.admin.listeners import OperatorListeners, server_sources, zookeeper_
 from znoded.http.errors import not_found
 from znoded.http.route import Answer, Call, Reply, redirect
 from znoded.metrics.metric import Metric, MetricSource
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.router import Router
 from znoded.status.prometheus import MetricCollector

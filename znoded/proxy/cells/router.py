@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.config.several_cells import default_cell
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.guard import Guard
 from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced

@@ -14,7 +14,7 @@ from znoded.config.schema import CELL_COMMAND_BYTES_MOST, FRAME_BYTES_MOST, MIB
 from znoded.jute.ops import Op
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Position, ProxyStatus, Welcome
 from znoded.status.cluster_survey import TOO_OLD, Neighbour, Place

@@ -11,8 +11,7 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.jute.primitives import LONG
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Backlog
 from znoded.proxy.feed.downstream import Downstream

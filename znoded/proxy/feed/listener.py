@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from znoded.access.peer_credentials import is_unprotected, peer_tls, proxy_door
 from znoded.config import Config
 from znoded.net.listen import Listener, listen
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.gate import Gate

@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from znoded import __version__
 from znoded.net.mailbox import Mailbox
 from znoded.net.rate_limited_log import printable
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.workers.messages import CHANNEL_DESCRIPTOR, MAILBOX_DESCRIPTOR, MEMORY_DESCRIPTOR, Channel, Heartbeat
 
 #: What systemd tells the main process, and is not meant for its children.

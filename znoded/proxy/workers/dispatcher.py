@@ -17,8 +17,8 @@ from znoded.net.listen import Listener, is_plain_socket
 from znoded.net.mailbox import SOCKETS_MOST
 from znoded.net.open_files import room_for_connections
 from znoded.net.polling import SocketPoller
+from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
 from znoded.proxy.workers.child import Child
 from znoded.server.listeners import Ports
 

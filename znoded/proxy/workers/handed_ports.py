@@ -9,7 +9,7 @@ from typing import Any
 from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, wrapped_factory
 from znoded.net.polling import SocketPoller
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.listeners import Ports, label_of
 
 

@@ -15,7 +15,7 @@ from twisted.protocols.basic import Int32StringReceiver
 from twisted.python.failure import Failure
 
 from znoded.config import Config
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.status.worker_report import Report
 
 #: The descriptors at which a worker finds its `Channel`, its `Mailbox` and the shared memory.

@@ -20,7 +20,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.protocol import Factory
 
 from znoded.net.mailbox import Mailbox
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 INDEX_BYTES = 8
 #: A worker waits at most so long for what its parent is sending.

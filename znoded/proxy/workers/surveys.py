@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.workers.child import Child
 from znoded.proxy.workers.messages import Survey, SurveyAnswer
 from znoded.status.clients import Clients

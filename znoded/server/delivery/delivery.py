@@ -14,7 +14,7 @@ from operator import attrgetter
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.connection import OPEN, ClientConnection
 from znoded.server.delivery.auditor import Auditor

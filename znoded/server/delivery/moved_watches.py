@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from znoded.jute.ops import EventType
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.tree.acl import Identities

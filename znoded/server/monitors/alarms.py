@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from znoded.feature_level import Level
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.backend import Backend
 from znoded.tree import alarms
 from znoded.tree.alarms import ALARMS_LIMIT, SUBJECT_BYTES_LIMIT, Alarm

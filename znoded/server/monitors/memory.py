@@ -12,7 +12,7 @@ from znoded.config import Config
 from znoded.config.memory import tree_room_bytes
 from znoded.config.schema import MIB
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.process.memory import MemoryLimit
 from znoded.tree import keyspace, memory
 from znoded.tree.tree import Tree

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: The answer comes before a probe gives up, which Kubernetes does after 1 s unless it is told otherwise.
 PROBE_TIMEOUT_S = 0.75

@@ -8,8 +8,8 @@ from functools import partial
 
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
+from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.net.reactor.types import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
 from znoded.server.requests.held import HeldPings
 from znoded.server.sessions.leases import Leases

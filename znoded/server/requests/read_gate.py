@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
 from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 
 from znoded.feature_level import Level
 from znoded.net.rate_limited_log import RateLimitedLog
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker

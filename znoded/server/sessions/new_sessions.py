@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 
-from znoded.net.reactor.types import Reactor
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import OPENING, ClientConnection

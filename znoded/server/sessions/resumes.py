@@ -11,7 +11,7 @@ from functools import partial
 
 from twisted.logger import Logger
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.leases import Leases

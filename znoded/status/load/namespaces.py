@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass, field
 
-from znoded.metrics.metric import PARENT, Metric, sizes
-from znoded.metrics.summary import Summary
+from znoded.metrics.metric import PARENT, Metric, Summary, sizes
 
 NAMESPACES = 100
 #: The series of all the others. A top-level znode of this name is one of them.

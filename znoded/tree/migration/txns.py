@@ -22,7 +22,7 @@ from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import Session, end_session
+from znoded.tree.sessions import Session, end_session, zookeeper_password
 from znoded.tree.undo import Undo
 from znoded.tree.znode import (
     NO_OWNER,
@@ -36,7 +36,6 @@ from znoded.tree.znode import (
     with_next_aversion,
     with_version,
 )
-from znoded.tree.zookeeper_password import zookeeper_password
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

@@ -1,9 +1,30 @@
-"""Majorities of one set of voters, and of both halves of a joint configuration."""
+"""Majorities of one set of voters and of both halves of a joint configuration, and the tally of an election's votes."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from enum import Enum
+
+from znoded.zab_raft.core.configuration import Configuration
+
+
+class Tally:
+    """The answers so far. The first answer of a member counts; who is no voter does not.
+
+    A pre-vote keeps the `election` that timed out before it: a vote from a slow disk can still win that one.
+    """
+
+    def __init__(self, pre_vote: bool, election: Tally | None = None) -> None:
+        self.pre_vote = pre_vote
+        self.election: Tally | None = election
+        self._votes: dict[int, bool] = {}
+
+    def record(self, voter: int, granted: bool) -> None:
+        self._votes.setdefault(voter, granted)
+
+    def result(self, configuration: Configuration) -> VoteResult:
+        return joint_vote(configuration.voters, configuration.outgoing, self._votes)
+
 
 #: What an empty half agrees to: it never holds the other one up.
 EVERYTHING = 1 << 62

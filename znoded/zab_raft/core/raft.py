@@ -36,10 +36,9 @@ from znoded.zab_raft.core.messages import (
 )
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.core.pace import Pace
-from znoded.zab_raft.core.quorum import VoteResult
+from znoded.zab_raft.core.quorum import Tally, VoteResult
 from znoded.zab_raft.core.read_queue import ForwardedReads, Read
 from znoded.zab_raft.core.stored import StoredLog
-from znoded.zab_raft.core.tally import Tally
 
 REQUEST_IDS = 1 << 62
 

@@ -8,7 +8,7 @@ from typing import Protocol
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, verdict

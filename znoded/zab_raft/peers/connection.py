@@ -1,7 +1,11 @@
-"""What both ends of a connection between members have in common: payloads in, payloads out, and an end."""
+"""What both ends of a connection between members have in common: payloads in, payloads out, and an end.
+
+Output goes through a `Sender`, with a bounded queue for the time that it is blocked.
+"""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
@@ -13,12 +17,71 @@ from twisted.python.failure import Failure
 
 from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
-from znoded.net.bulk_transfer import allow_bulk, fit_reads
-from znoded.net.push import push
-from znoded.net.reactor.types import Reactor
+from znoded.net.peer_transport import allow_bulk, fit_reads, push
+from znoded.net.reactor.interface import Reactor
+from znoded.net.sender import sender_for
 from znoded.net.socket_options import detect_dead_peer, retransmit_quickly, tcp_socket_of
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
-from znoded.zab_raft.peers.outlet import Outlet
+
+#: About so much is handed to the transport at once when it has room again.
+FLUSH_BYTES = 1 << 20
+
+
+class Outlet:
+    """Writes whole frames in order; at most `limit_bytes` wait here, beside about as much in the transport.
+
+    Nothing else may write to the transport.
+    """
+
+    def __init__(self, transport: Any, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self._waiting: deque[bytes] = deque()
+        self._waiting_bytes = 0
+        self._closed = False
+        self._sender = sender_for(transport, self._flush)
+
+    @property
+    def is_gone(self) -> bool:
+        return self._closed or self._sender.is_broken
+
+    def send(self, data: bytes) -> bool:
+        """Write `data`; false, and nothing done, if there is no room for it, or the connection is gone."""
+        sender = self._sender
+        if self._closed or sender.is_broken:
+            return False
+        if not sender.blocked:
+            sender.send(data)
+            return True
+        if self._waiting_bytes + len(data) > self.limit_bytes:
+            return False
+        self._waiting.append(data)
+        self._waiting_bytes += len(data)
+        return True
+
+    def close(self) -> None:
+        """The connection is gone."""
+        self._closed = True
+        self._waiting.clear()
+        self._sender.let_go()
+
+    def finish(self) -> None:
+        """Close the connection when all that was sent has left."""
+        if self._waiting and not self._sender.is_broken:
+            self._sender.send(b"".join(self._waiting))
+        self.close()
+        self._sender.finish()
+
+    def _flush(self) -> None:
+        """The transport has room: hand over what waits, until it has none."""
+        sender = self._sender
+        while self._waiting and not sender.blocked and not sender.is_broken:
+            pieces, size_bytes = [], 0
+            while self._waiting and size_bytes < FLUSH_BYTES:
+                pieces.append(self._waiting.popleft())
+                size_bytes += len(pieces[-1])
+            self._waiting_bytes -= size_bytes
+            sender.send(b"".join(pieces))
+
 
 #: For a stranger's first payload.
 HANDSHAKE_TIMEOUT_S = 5.0

@@ -14,7 +14,7 @@ from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
 from znoded.config.addresses import split_address
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_IN_A_CELL_YET, Gate, why_not_expected

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IHostnameResolver, IHostResolution, IRes
 from twisted.internet.protocol import Factory
 from zope.interface import implementer
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: How long a lookup is waited for if the name has been resolved before, and if it has not.
 KNOWN_TIMEOUT_S = 0.5

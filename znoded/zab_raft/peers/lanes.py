@@ -26,7 +26,7 @@ from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.packet_loss import LossMeter
 from znoded.net.rate_limited_log import PERIOD_S, RateLimitedLog
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.connection import DelayedCall, PeerConnection
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import ceil
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 

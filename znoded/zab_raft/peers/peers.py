@@ -21,7 +21,7 @@ from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.listen import Listener, listen
 from znoded.net.rate_limited_log import RateLimitedLog
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.core.messages import InstallSnapshot, Message
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming

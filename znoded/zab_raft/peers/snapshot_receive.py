@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from znoded.jute.primitives import JuteError
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.acceptor import Incoming
 from znoded.zab_raft.peers.incoming_state import IncomingState

@@ -14,7 +14,7 @@ from twisted.python.threadpool import ThreadPool
 
 from znoded.feature_level import Level
 from znoded.jute.primitives import JuteError
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.connection import DelayedCall

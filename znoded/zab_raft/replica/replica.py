@@ -11,8 +11,7 @@ from twisted.internet.defer import Deferred, fail, inlineCallbacks
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.threadpool import ThreadPool
 
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import Reason, Refused
 from znoded.zab_raft.core.messages import NOBODY

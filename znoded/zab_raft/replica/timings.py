@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 
 from znoded.metrics.histogram import Histogram
-from znoded.net.reactor.wall_clock import wall_ms
+from znoded.net.reactor.interface import wall_ms
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.replica.loop.coalescing import DelayTimer

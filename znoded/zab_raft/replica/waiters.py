@@ -6,8 +6,7 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred, succeed
 
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
 
 
 class Waiters:

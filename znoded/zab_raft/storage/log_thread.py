@@ -13,7 +13,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.errors import DiskFull
 from znoded.zab_raft.storage.log import Batch, Log
 from znoded.zab_raft.storage.sync_note import SyncNote

@@ -12,8 +12,7 @@ from twisted.logger import Logger
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, changes_among, size_bytes
-from znoded.zab_raft.core.stored import StoredLog
-from znoded.zab_raft.core.unread import Unread
+from znoded.zab_raft.core.stored import StoredLog, Unread
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.log import Sealed
 from znoded.zab_raft.storage.log_reader import LogReader

@@ -8,7 +8,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.leadership import Leadership
 from znoded.zab_raft.core.messages import Entry
 from znoded.zab_raft.core.node import Node

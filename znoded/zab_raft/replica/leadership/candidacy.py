@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: The others have to have noticed the leader's end, too: before, they refuse their votes.
 FIRST_DELAY_S = 0.005

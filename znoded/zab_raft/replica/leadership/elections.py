@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.feature_level import Level
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor
 
 #: The share of a crowd that is waited for; the last ones would hold up all others.
 EXPECTED_SHARE = 7 / 8

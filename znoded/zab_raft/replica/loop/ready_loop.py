@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from znoded.net.reactor.call_soon import call_soon_of
-from znoded.net.reactor.types import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import NOBODY, AppendRequest, Entry, EntryKind, InstallSnapshot, Message
 from znoded.zab_raft.core.node import Node, Ready

@@ -1,4 +1,4 @@
-"""Lets a connection between servers move more in one reactor iteration than a client's connection does.
+"""Transport tuning between servers: large reads and writes, and sending without a return to the reactor.
 
 Twisted reads 64 KiB and writes 128 KiB of each connection in an iteration. When thousands of clients make iterations
 long, the replication stream would fall behind by seconds.
@@ -9,6 +9,15 @@ from __future__ import annotations
 from typing import Any
 
 from twisted.internet.tcp import Connection
+from twisted.internet.tcp import Connection as TcpConnection
+
+
+def push(transport: Any) -> None:
+    """Write as much as the socket takes now. The reactor finds a broken connection later by itself."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, TcpConnection) and tcp.connected and not tcp.disconnecting:
+        tcp.doWrite()
+
 
 BULK_BYTES = 1 << 20
 USUAL_BYTES = Connection.bufferSize
