@@ -39,9 +39,9 @@ SIMULATED := tests/simulation tests/zab_raft/core
 NICE_PYTEST = nice $(PYTEST) --timeout=3600
 QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/simulation/test_scenarios.py \
 	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
-AT_OLDEST := tests/backup tests/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
-	tests/api/test_operations.py tests/api/test_streams.py tests/server/test_tls.py tests/server/test_tls_sockets.py \
-	tests/migrate/test_data_dir.py tests/net/test_tls_transport.py tests/access/test_tls_tables.py
+AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
+	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
+	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py
 # The libraries and the client commands.
 SERVER_ONLY := $(addprefix migrate/,commands.py failure.py member.py peers.py run.py start.py text.py) backup/recover.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 # A busy machine is no failure: time is not judged, and what fails prints how to repeat it.
 # The examples follow from `--hypothesis-seed`, fixed in pyproject.toml; `derandomize` would hash the source.

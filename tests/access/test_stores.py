@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from OpenSSL import crypto
 
 from tests.access.test_tls_tables import handshake, server
-from tests.pki import PASSWORD, Issued, Pki
+from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig, ConfigError
 from znoded.net.tls.contexts import TlsSettings, make_contexts

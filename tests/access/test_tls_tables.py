@@ -16,7 +16,7 @@ from twisted.internet.protocol import Factory
 from twisted.internet.task import Clock
 from twisted.internet.testing import AccumulatingProtocol, StringTransport
 
-from tests.pki import PASSWORD, Issued, Pki
+from tests.support.pki import PASSWORD, Issued, Pki
 from tests.support.waiting import wait_until
 from znoded.access.tls import settings_of
 from znoded.config import ConfigError, parse

@@ -8,8 +8,8 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
-from tests.cell_processes import CellProcesses
-from tests.server_process import ServerProcess
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
 from znoded.cli.connection.admin_client import AdminError, admin_client
 
 

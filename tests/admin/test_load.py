@@ -8,7 +8,7 @@ import pytest
 from tests.admin.harness import Admin, response
 from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import OPEN_ACL, create, get_data, ping, set_data
-from tests.server.tenants import TenantHouse, identity
+from tests.tenants.harness import TenantHouse, identity
 from znoded.admin import load
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import scheduler_of

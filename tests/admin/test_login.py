@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from tests.cli.running import Znoded
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from znoded.command import main
 from znoded.config import ConfigError, parse
 from znoded.tree.acl import digest_id

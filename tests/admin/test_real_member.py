@@ -11,8 +11,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.cell_processes import CellProcesses
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
 from znoded.testing.process import START_TIMEOUT_S

@@ -7,7 +7,7 @@ import pytest
 from tests.admin.harness import Admin
 from tests.jute.factory import i4, request, string
 from tests.server.harness import create
-from tests.server.tenants import TenantHouse, identity
+from tests.tenants.harness import TenantHouse, identity
 from znoded.admin import sizes
 from znoded.jute.ops import Op
 

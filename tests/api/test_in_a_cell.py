@@ -9,7 +9,7 @@ import pytest
 
 from tests.api.harness import ApiHouse
 from tests.api.test_streams import ALICE, ONLY_CREATOR
-from tests.server.test_cell_member import FollowersHouse, FollowingReplica
+from tests.member.test_cluster_member import FollowersHouse, FollowingReplica
 from znoded.api.site import ApiSite
 from znoded.api.waiting import PATIENCE_S
 from znoded.daemon.native_api import api_backend

@@ -9,9 +9,9 @@ from urllib.request import urlopen
 import pyrage
 import pytest
 
-from tests.cell_processes import CellProcesses
-from tests.migrate.test_commands import connected
-from tests.server_process import ServerProcess
+from tests.migrate.files.test_commands import connected
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.backup import age
 from znoded.backup.schedule import CHECK_S

@@ -14,7 +14,7 @@ from bench import driver
 from bench.driver import BackgroundLoad, DriverError, NullServer, Relay, load
 from bench.run import speed_table
 from tests.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE, GET_DATA, SET_DATA, FakeServer
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 

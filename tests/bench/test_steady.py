@@ -19,7 +19,7 @@ from bench import driver
 from bench.driver import DriverError, load, steady
 from bench.run import main
 from bench.znoded import Znoded
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 

@@ -8,8 +8,8 @@ from collections.abc import Collection
 from pathlib import Path
 
 from tests.cell_drill.disk import Disk, build_library
-from tests.proxy_process import ProxyProcess
-from tests.server_process import ServerProcess
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess
 from znoded.testing.network import Network
 from znoded.testing.ports import HOST
 

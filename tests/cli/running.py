@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from kazoo.client import KazooClient
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.command import main
 
 MAIN = "import sys; from znoded.command import main; sys.exit(main())"

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cell_processes import CellProcesses
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess, free_port
 
 LIMITS = "[limits]\nsession_timeout_min_ms = 500\n"
 

@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from znoded.client import ApiError, Client, Events, LockLost, Progress, Unavailable
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.sockets import KEEP_ALIVE

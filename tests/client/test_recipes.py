@@ -12,7 +12,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.client.conftest import api_table
-from tests.server_process import ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 from znoded.client import ApiError, Client
 from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import FencedLock

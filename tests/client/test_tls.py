@@ -14,8 +14,8 @@ from twisted.internet.ssl import Certificate, optionsForClientTLS
 
 from tests.client.conftest import api_table
 from tests.client.test_many_tasks import Tasks
-from tests.pki import PASSWORD, Pki
-from tests.server_process import ServerProcess, free_port
+from tests.support.pki import PASSWORD, Pki
+from tests.support.server_process import ServerProcess, free_port
 from znoded.client import Client, Events
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client

@@ -15,7 +15,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import Clock, deferLater
 from zope.interface import implementer
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from znoded.client import ApiError, Events, Unavailable, twisted_io
 from znoded.client.twisted_io import twisted_client
 

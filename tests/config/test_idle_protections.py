@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.pki import Pki
+from tests.support.pki import Pki
 from znoded.config import ConfigError, parse
 from znoded.config.inherited import inherit, settings_of
 from znoded.config.laxness import laxer_than

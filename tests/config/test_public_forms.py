@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from tests.config.deployments import lay_out, servers
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.config import ConfigError, load_zoo_cfg
 

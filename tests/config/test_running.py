@@ -16,7 +16,7 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
 from tests.config.deployments import DIGEST_JAAS, lay_out
-from tests.server_process import TWISTD, free_port
+from tests.support.server_process import TWISTD, free_port
 from tests.support.waiting import wait_until
 from znoded.net.reloaded import CHECK_INTERVAL_S
 from znoded.service import Options

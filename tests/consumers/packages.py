@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from bench import fetch_zookeeper
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 CACHE = ROOT / ".cache" / "consumers"
 SOLR = "apache-solr=10.0.0"

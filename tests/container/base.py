@@ -15,7 +15,7 @@ import tomllib
 from collections.abc import Iterator
 from contextlib import suppress
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 #: Kept between runs. Delete it to get newer packages.
 CACHE = (ROOT / ".cache" / "containers").resolve()

@@ -12,10 +12,10 @@ import pytest
 import yaml
 
 from tests.container.entry_point import ENTRY_POINT, Container
-from tests.migrate.files import unpack
-from tests.net.twistd import TIMEOUT_S, client
-from tests.pki import Pki
-from tests.server_process import ROOT
+from tests.migrate.zookeeper_files import unpack
+from tests.process.twistd import TIMEOUT_S, client
+from tests.support.pki import Pki
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
 #: PID 1 of a namespace of its own, as in a container.

@@ -15,8 +15,8 @@ import pytest
 
 from tests.container.base import BASE, DOCKERFILE, SUITE, WHEELS, run
 from tests.container.conftest import PRIVATE_TEXT
-from tests.net.twistd import TIMEOUT_S, client, running
-from tests.server_process import ROOT
+from tests.process.twistd import TIMEOUT_S, client, running
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
 BUILD = ["build", "--format=docker", "--pull-never", "--isolation=chroot"]

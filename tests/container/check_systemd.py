@@ -7,7 +7,7 @@ import shutil
 import subprocess
 
 from tests.container.base import BASE, SYSTEMD_PACKAGES, WHEELS, run
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 NSPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--link-journal=no"]
 #: Runs in the booted machine, in the checkout, with the manual's commands in the middle.

@@ -10,7 +10,7 @@ import pytest
 
 from tests.container.base import run
 from tests.partitions.network import Router
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 #: What a checkout collects, and no image may hold.
 PRIVATE_FILES = (

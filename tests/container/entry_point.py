@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from tests.net.twistd import ENVIRONMENT, running
+from tests.process.twistd import ENVIRONMENT, running
 
 ENTRY_POINT = [sys.executable, "-m", "znoded.container"]
 VOLUMES = {"ZOO_CONF_DIR": "conf", "ZOO_DATA_DIR": "data", "ZOO_DATA_LOG_DIR": "datalog", "ZOO_LOG_DIR": "logs"}

@@ -9,9 +9,9 @@ import pytest
 from kazoo.exceptions import KazooException
 
 from tests.container.entry_point import STAYING_ROOT, Container
-from tests.migrate.files import unpack
-from tests.net.twistd import TIMEOUT_S, client
-from tests.server_process import free_port
+from tests.migrate.zookeeper_files import unpack
+from tests.process.twistd import TIMEOUT_S, client
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.volume import KEEP_LOG_FILE
 

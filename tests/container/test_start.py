@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.migrate.files import unpack
-from tests.server_process import ROOT
+from tests.migrate.zookeeper_files import unpack
+from tests.support.server_process import ROOT
 from znoded.config import load_zoo_cfg
 from znoded.container import ContainerError, probes, start, user, volumes
 from znoded.volume import KEEP_LOG_FILE

@@ -8,7 +8,7 @@ import pytest
 
 from tests.container.test_start import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
 from tests.container.test_start import root as root
-from tests.pki import Pki
+from tests.support.pki import Pki
 from znoded.container import ContainerError, start, user
 from znoded.container.variables import Variables
 

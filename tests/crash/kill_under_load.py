@@ -15,8 +15,8 @@ import tempfile
 import threading
 from pathlib import Path
 
-from tests.server_process import ServerProcess
 from tests.support.codec import CREATE, EPHEMERAL, MULTI, SET_DATA, Session, create_body, multi_body, set_data_body
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import WAIT_TIMEOUT_S
 

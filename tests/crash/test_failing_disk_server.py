@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import server_process
-from tests.server_process import ServerProcess
+from tests.support import server_process
 from tests.support.codec import CREATE, create_body
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 
 FAILING_DISK = """

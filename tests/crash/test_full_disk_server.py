@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 
 from tests.crash.full_disk import take_all_room
-from tests.server_process import ServerProcess
 from tests.support.codec import CREATE, create_body
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import WAIT_TIMEOUT_S
 

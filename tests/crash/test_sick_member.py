@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import server_process
-from tests.cell_processes import CellProcesses
+from tests.support import server_process
+from tests.support.cluster_processes import CellProcesses
 from tests.support.codec import create_body
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until

@@ -21,10 +21,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.hazmat.primitives.serialization.pkcs12 import PBES
 
 from tests.damaged import stores
-from tests.migrate import files
-from tests.migrate.test_properties import ACLS, PATHS, dump, snappy, valid_history
-from tests.pki import PASSWORD, Pki
+from tests.migrate import zookeeper_files as files
+from tests.migrate.files.test_properties import ACLS, PATHS, dump, snappy, valid_history
 from tests.replay.generator import Generator
+from tests.support.pki import PASSWORD, Pki
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.backup.verify import read_backup

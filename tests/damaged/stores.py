@@ -5,7 +5,7 @@ import struct
 
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 
-from tests.pki import PASSWORD
+from tests.support.pki import PASSWORD
 
 
 def der(tag, *parts):

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import PBES
 
 from tests.damaged.readers import SALT, SEGMENT_HEADER, SEPARATOR, all_readers
 from tests.damaged.stores import der, p12
-from tests.effort import no_more_work_than
-from tests.pki import Pki
+from tests.support.effort import no_more_work_than
+from tests.support.pki import Pki
 from znoded.command import main
 from znoded.net.tls.der import elements
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState

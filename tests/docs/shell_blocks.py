@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from textwrap import dedent
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 ZNODED = 'znoded() { "$PYTHON" -c "import sys; from znoded.command import main; sys.exit(main())" "$@"; }\n'
 

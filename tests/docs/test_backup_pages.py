@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.cell_processes import CellProcesses
 from tests.docs.shell_blocks import ShellBlocks
-from tests.server_process import ServerProcess
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
 
 TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cell]\nheartbeat_ms = 50\nelection_ms = 500\n'
 TIMEOUT_S = 60

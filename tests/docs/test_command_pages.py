@@ -8,10 +8,10 @@ import urllib.request
 
 import pytest
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks
-from tests.server_process import ROOT, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ROOT, free_port
 from znoded.cli.cluster.drill import longest_gap_s
 
 

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.testing import Server
 

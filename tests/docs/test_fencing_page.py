@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.server_process import ROOT, ServerProcess
+from tests.support.server_process import ROOT, ServerProcess
 
 PAGE = ROOT / "docs" / "fencing.md"
 ADDRESS = "127.0.0.1:2181"

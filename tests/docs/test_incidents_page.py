@@ -10,9 +10,9 @@ from contextlib import contextmanager
 import pytest
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks
+from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 
 GROUPS, ORDERS = 100, 99

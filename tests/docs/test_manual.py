@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.test_layout import LAYERS, LIBRARIES, SOURCES
 
 DOCS = ROOT / "docs"

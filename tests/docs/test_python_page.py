@@ -3,7 +3,7 @@
 import re
 
 from tests.cli.running import connected
-from tests.server_process import ROOT, free_port
+from tests.support.server_process import ROOT, free_port
 
 PAGE = (ROOT / "docs" / "python.md").read_text()
 

@@ -14,7 +14,7 @@ from contextlib import closing
 import pytest
 from kazoo.client import KazooClient
 
-from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
 

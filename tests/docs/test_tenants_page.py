@@ -9,8 +9,8 @@ import pytest
 
 from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks
-from tests.server.tenants import identity
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
+from tests.tenants.harness import identity
 from znoded.tree.tenants.policy import parse_policy
 
 SUPER = "--auth", "digest:super:pw"

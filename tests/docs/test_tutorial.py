@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.testing import Cluster
 

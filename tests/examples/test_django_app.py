@@ -16,7 +16,7 @@ from contextlib import closing, contextmanager
 import pytest
 from kazoo.client import KazooClient
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 
 WORKERS = 2

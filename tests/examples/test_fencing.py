@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.testing import Server
 
 WORKER = ROOT / "examples" / "fencing" / "worker.py"

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.interop.conftest import Parts
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 
 HOST = "127.0.0.1"

@@ -17,7 +17,7 @@ from tests.cell_drill import faults
 from tests.cell_drill.cell import DrillCell
 from tests.fencing.resources import require
 from tests.fencing.worker import make_tables
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 KINDS = ("fenced", "plain")
 WORKERS_OF_A_KIND = 3

@@ -15,12 +15,12 @@ from typing import NamedTuple
 import pytest
 
 from tests.jute.factory import request
-from tests.pki import Pki
-from tests.server_process import ServerProcess, free_port
+from tests.proxy.workers.processes import metrics, receive
 from tests.support import codec
+from tests.support.pki import Pki
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import RawClient
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
-from tests.workers.processes import metrics, receive
 from znoded.jute.frames import frame
 from znoded.jute.primitives import LONG
 from znoded.proxy.feed import wire

@@ -16,8 +16,8 @@ from tests.hostile.frames import hostile_frames, random_pieces
 from tests.hostile.wire import anonymous_bytes, assert_log_is_clean, connect, log_lines, make_node, unharmed
 from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import create, exists, get_children, get_data, set_data
-from tests.server_process import ServerProcess, free_port
 from tests.support.codec import connect_request
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import Wire
 from znoded.jute.ops import Op
 from znoded.testing.certificates import make_certificates

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
+from tests.member.test_cluster_member import FollowersHouse
 from tests.server.harness import Client, House, create, get_children, get_data, ping, set_data
-from tests.server.test_cell_member import FollowersHouse
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S
 from znoded.server.connection import QUEUED_BYTES

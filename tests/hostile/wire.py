@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.jute.factory import i4, request, string
 from tests.server.harness import create, get_data, set_data
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import Wire
 from znoded.jute.ops import Op
 

@@ -12,8 +12,8 @@ from itertools import cycle, product
 
 import pytest
 
-from tests.pki import Pki
-from tests.server_process import ServerProcess, free_port
+from tests.support.pki import Pki
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
 from znoded.tree.acl import digest_id

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import yaml
 
 from tests.container.base import run
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 CHART = ROOT / "charts" / "znoded"
 HELM_DIRECTORY = ROOT / ".cache" / "helm" / "bin"

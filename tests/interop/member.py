@@ -9,9 +9,9 @@ from pathlib import Path
 
 from cryptography import x509
 
-from tests.cell_processes import CellProcesses
-from tests.proxy_process import ProxyProcess
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess, free_port
 from znoded.testing.certificates import make_certificates
 
 SUPER_PASSWORD = "test"

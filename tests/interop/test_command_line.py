@@ -5,11 +5,11 @@ import time
 
 import pytest
 
-from tests.cli.lock_command import LockCommand
+from tests.cli.lock.lock_command import LockCommand
 from tests.cli.running import Znoded
-from tests.cli.tree_commands import TreeCommands
+from tests.cli.znodes.tree_commands import TreeCommands
 from tests.interop.java_programs import class_path
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 
 
 @pytest.fixture(scope="module")

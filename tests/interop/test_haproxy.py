@@ -14,11 +14,11 @@ from types import SimpleNamespace
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.net.twistd import TIMEOUT_S, loopback
-from tests.pki import Pki
+from tests.process.twistd import TIMEOUT_S, loopback
 from tests.server.harness import get_data
-from tests.server_process import ROOT, ServerProcess, free_port
 from tests.support.codec import connect_request
+from tests.support.pki import Pki
+from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from tests.interop.helm_chart import CHART, EVERYTHING, HELM_DIRECTORY, helm, lay_out_pods, render
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded import __version__
 from znoded.command import main
 from znoded.config import load_toml

@@ -14,7 +14,7 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import BadVersionError, LockTimeout, RolledBackError
 from kazoo.recipe.cache import TreeCache, TreeEvent
 
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 WAIT_S = 20.0
 # A client that comes back at once when its server does.

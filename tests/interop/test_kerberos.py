@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from tests.interop.java_programs import class_path
-from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_until
 
 REALM = "EXAMPLE.TEST"

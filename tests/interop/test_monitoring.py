@@ -20,7 +20,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.interop.conftest import Parts
-from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.server_process import ROOT, TWISTD, free_port
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
 

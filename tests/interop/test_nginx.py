@@ -11,9 +11,9 @@ import urllib.request
 
 import pytest
 
-from tests.cell_processes import CellProcesses
-from tests.net.twistd import TIMEOUT_S, loopback
-from tests.server_process import ROOT, free_port
+from tests.process.twistd import TIMEOUT_S, loopback
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ROOT, free_port
 from tests.support.waiting import wait_until
 from znoded.client.asyncio_io import asyncio_client
 

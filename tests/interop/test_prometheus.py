@@ -12,7 +12,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.interop.conftest import Parts
-from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.server_process import ROOT, ServerProcess, free_port
 
 CASES = Path(__file__).with_name("prometheus_alerts.yml")
 Promtool = Callable[..., subprocess.CompletedProcess[str]]

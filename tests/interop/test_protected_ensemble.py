@@ -14,7 +14,7 @@ from cryptography.x509 import load_pem_x509_certificates
 from kazoo.client import KazooClient
 
 from tests.interop.java_programs import VARIANTS, class_path
-from tests.server_process import ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.net.tls.key_stores import load_keys, load_trusted
 from znoded.testing.certificates import make_certificates

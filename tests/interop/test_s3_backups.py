@@ -13,8 +13,8 @@ import pytest
 
 from tests.backup.test_schedule import failures
 from tests.docs.shell_blocks import ShellBlocks
-from tests.migrate.test_commands import connected
-from tests.server_process import ROOT, ServerProcess, free_port
+from tests.migrate.files.test_commands import connected
+from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.backup import s3
 from znoded.backup.store import backups_among

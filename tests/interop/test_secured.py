@@ -14,8 +14,8 @@ import pytest
 from tests.interop.conftest import Parts
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from tests.interop.programs import build, check_names, run_checks
-from tests.pki import PASSWORD, Pki
-from tests.server_process import ROOT, TWISTD, free_port
+from tests.support.pki import PASSWORD, Pki
+from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_for_text
 
 SOURCES = Path(__file__).parent / "secured"

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.shells import check_completion
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 
 @pytest.mark.parametrize("shell", ["zsh", "fish"])

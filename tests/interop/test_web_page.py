@@ -14,11 +14,11 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl
 
-from tests.cell_processes import CellProcesses
-from tests.cells.tier import Tier
-from tests.proxy_process import ProxyProcess
-from tests.server.tenants import identity
-from tests.server_process import ServerProcess
+from tests.proxy.cells.tier import Tier
+from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess
+from tests.tenants.harness import identity
 from znoded.recipes import FencedLock
 
 TIMEOUT_MS = 60_000

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.conftest import Parts
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 Shell = Callable[[str], str]
 

@@ -16,7 +16,7 @@ from multiprocessing.connection import wait
 from kazoo.client import KazooClient
 
 from tests.interop.conftest import Parts
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 ROWS, COLUMNS = 24, 100
 SCREEN_TIMEOUT_S = 30.0

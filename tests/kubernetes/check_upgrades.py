@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.interop.helm_chart import CHART
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS, python_of
 from znoded import __version__
 

@@ -11,7 +11,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 from tests.interop.helm_chart import HELM_DIRECTORY
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
 PROGRAMS = ROOT / ".cache" / "kubernetes" / "bin"

@@ -15,7 +15,7 @@ from tests.kubernetes.control_plane import ControlPlane
 from tests.kubernetes.kubelet import Kubelet
 from tests.kubernetes.pod import Pod
 from tests.kubernetes.writer import Writer
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
 TIMEOUT_S = 600

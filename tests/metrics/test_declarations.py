@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.server.harness import House
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, POOLED, SUM, Kind, monitor_values
 

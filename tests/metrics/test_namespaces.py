@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.jute.factory import acl, i4, multi, request, string, vector
 from tests.server.harness import OPEN_ACL, create, exists, get_children, get_data, set_data
-from tests.server.tenants import TenantHouse, identity
+from tests.tenants.harness import TenantHouse, identity
 from znoded.jute.ops import Op
 from znoded.status.load.namespaces import IDLE_S, NAMESPACES
 from znoded.status.prometheus import ZooKeeperCollector

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from twisted.internet.error import ConnectionRefusedError
 from twisted.internet.testing import MemoryReactorClock
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from tests.server.harness import HandReplica, House, Transport
 from tests.tree.following import CHECK, EPOCH, FIRST, OLD, multi
 from znoded.config import parse

@@ -48,7 +48,7 @@ REPAIR = Room(
     [
         "tests/zab_raft/storage/test_verify.py",
         "tests/zab_raft/storage/test_salvage.py",
-        "tests/zab_raft/replica/test_repair.py",
+        "tests/zab_raft/replica/recovery/test_repair.py",
     ],
 )
 DIGESTS = Room("znoded", digests.MUTANTS, ["tests/proxy/test_digest.py", "tests/simulation/test_divergence.py"])
@@ -58,22 +58,22 @@ VOTERS = Room(
     [
         "tests/zab_raft/peers/test_gate.py",
         "tests/zab_raft/peers/test_bootstrap.py",
-        "tests/zab_raft/replica/test_standing.py",
+        "tests/zab_raft/membership/test_standing.py",
         "tests/zab_raft/replica/test_bindings.py",
     ],
 )
 HEALING = Room(
     "znoded/zab_raft",
     healing.MUTANTS,
-    ["tests/zab_raft/replica/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
+    ["tests/zab_raft/replica/recovery/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
 )
 SIMULATED_HEALING = Room("znoded/zab_raft", healing.SIMULATED, ["tests/simulation/test_lost_data.py"])
 LEASES = Room(
     "znoded",
     leases.MUTANTS,
     [
-        "tests/server/test_leases.py",
-        "tests/server/test_outages.py",
+        "tests/server/sessions/test_leases.py",
+        "tests/server/sessions/test_outages.py",
         "tests/api/test_pending_expiry.py",
         "tests/proxy/test_proposals.py",
         "tests/proxy/test_report_link.py",
@@ -96,8 +96,8 @@ ROOMS += [
         catch_up.MUTANTS,
         [
             "tests/zab_raft/storage/test_log_reader.py",
-            "tests/zab_raft/replica/test_checkpoint_watchdog.py",
-            "tests/zab_raft/replica/test_cell_snapshots.py",
+            "tests/zab_raft/replica/checkpoints/test_watchdog.py",
+            "tests/zab_raft/replica/checkpoints/test_snapshots.py",
             "tests/zab_raft/peers/test_snapshots.py",
         ],
     ),

@@ -15,7 +15,7 @@ UPSTREAM = "proxy/upstream.py"
 TESTS = [
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
-    "tests/zab_raft/replica/test_health.py",
+    "tests/zab_raft/replica/leadership/test_health.py",
     "tests/proxy/test_slow_links.py",
 ]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.config import load_toml
 
 

@@ -15,7 +15,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.tcp import Port
 from twisted.internet.testing import MemoryReactorClock
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from znoded.net.http.hosts import is_known
 from znoded.net.listen import BACKLOG, NAME_TIMEOUT_S, listen, listen_all
 

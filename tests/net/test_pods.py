@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from tests.net.test_listen import needs_ipv6
-from tests.net.twistd import FOREGROUND, TIMEOUT_S, client, command, loopback, running
-from tests.server.test_tls import Authority
-from tests.server_process import free_port
+from tests.net.tls.test_contexts import Authority
+from tests.process.twistd import FOREGROUND, TIMEOUT_S, client, command, loopback, running
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.net.reloaded import CHECK_INTERVAL_S
 

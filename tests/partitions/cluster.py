@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.partitions.network import Host
-from tests.server_process import ROOT, TWISTD
+from tests.support.server_process import ROOT, TWISTD
 from znoded.testing.certificates import certificate_pem, key_pem, name, sign, write
 
 MEMBERS = 3

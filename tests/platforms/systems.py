@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 
 def _like(system):

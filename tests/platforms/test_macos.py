@@ -10,7 +10,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from tests.platforms.systems import MACOS, znoded
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.testing.clients import connected
 from tests.testing.programs import run_program
 from znoded.client.asyncio_io import asyncio_client

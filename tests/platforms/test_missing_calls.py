@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.testing.ports import free_port
 
 LOCK = ["lock", "/job", "--hosts=127.0.0.1:{port}", "--", "true"]

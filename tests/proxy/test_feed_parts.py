@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.config import ConfigError
 from znoded.config.inherited import INHERITED
 from znoded.config.proxy_file import load_proxy

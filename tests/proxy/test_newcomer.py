@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import connected
 from tests.proxy.test_membership import A, B, cluster, set_members
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
 from znoded.config import parse

@@ -11,13 +11,13 @@ import urllib.request
 import pytest
 from kazoo.exceptions import NoAuthError, QuotaExceededError
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded, connected
-from tests.proxy_process import ProxyProcess
-from tests.server.tenants import identity
-from tests.server.test_tenants_in_a_cluster import is_watch_refused
-from tests.server_process import TWISTD, ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_until
+from tests.tenants.harness import identity
+from tests.tenants.test_in_a_cluster import is_watch_refused
 from znoded.command import main
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.recipes.proxy import Proxy
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 
 TOML = "tick_ms = 100\n[limits]\nconnections_per_address = 0\n"
 #: The longest that the server grants is 2 s.

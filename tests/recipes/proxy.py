@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from typing import Self
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 
 _HEADER = struct.Struct(">iii")  # the length of the frame, the xid, the op
 

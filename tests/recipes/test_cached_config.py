@@ -7,7 +7,7 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.recipes.conftest import TOML
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 from znoded.recipes import CachedConfig, ConfigUnavailable, cached_config, config_file, subtree
 

@@ -7,7 +7,7 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 
 from tests.recipes.proxy import Proxy
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock, Standing
 from znoded.recipes.failover import Failover

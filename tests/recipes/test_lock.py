@@ -14,7 +14,7 @@ from kazoo.security import make_acl
 
 from tests.recipes.conftest import QUICK_RETRY, TIMEOUT_S, Connect
 from tests.recipes.proxy import Proxy
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.jute.ops import Op
 from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedLock, SessionTimeoutUnknown, Standing, session

@@ -3,7 +3,7 @@
 import random
 from collections import Counter
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from tests.replay import hostile
 from znoded.feature_level import CURRENT, Level
 from znoded.jute.multi import MultiRequest

@@ -9,8 +9,8 @@ import pytest
 
 from tests.api.harness import ApiHouse
 from tests.server.harness import House, get_data, ping, set_data
-from tests.server_process import ServerProcess
 from tests.support.codec import connect_request
+from tests.support.server_process import ServerProcess
 from znoded.server.availability import DRAINING
 
 TEN_SECONDS = {"client.drain_ms": 10_000, "limits.connections_per_address": 0}

@@ -8,7 +8,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import QuotaExceededError
 
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from znoded.feature_level import CURRENT
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.cell_processes import CellProcesses
 from tests.server.harness import House, create
-from tests.server_process import ServerProcess
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from znoded.member.flows import flow_of, weight_of

@@ -6,7 +6,7 @@ import pytest
 
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, House, create, exists, get_children, get_data, ping, set_data
-from tests.server.test_read_gate import GatedHouse
+from tests.server.requests.test_read_gate import GatedHouse
 from znoded.jute.ops import Op
 from znoded.tree.proposals import expire_session
 

@@ -21,12 +21,12 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.api.harness import b64
-from tests.moves.cells import SUPER, MemoryCell, Report
 from tests.simulation.machine import Machine
 from tests.simulation.reference import Step
 from tests.simulation.rules import NAME, POLICY, TOP, Access, Nodes, Rules, is_within
 from tests.simulation.tenants import has_tenant
 from tests.simulation.world import Process
+from tests.tenants.moves.cells import SUPER, MemoryCell, Report
 from tests.zab_raft.core.history import require
 from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.feature_level import Level

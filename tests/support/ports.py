@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 
 
 def free_ports(count: int) -> range:

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import sys
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from tests.testing.programs import state_of
 

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from znoded.testing import ports
 from znoded.testing.ports import PORTS, free_port, release_ports
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from tests.tree.world import SECRET, START_MS
 from znoded.feature_level import CURRENT
 from znoded.jute.ops import Op

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.effort import no_more_work_than
+from tests.support.effort import no_more_work_than
 from tests.tree.past import MIB, kept, range_at, store, value_at
 from tests.tree.world import (
     Client,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.effort import no_more_work_than
+from tests.support.effort import no_more_work_than
 from tests.tree.test_checkpoint_tables import Checkpoint, state
 from tests.tree.world import (
     CHILDREN,

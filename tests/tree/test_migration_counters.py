@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from tests.tree.following import Following, multi
 from znoded.feature_level import Level
 from znoded.tree.migration.state import Phase

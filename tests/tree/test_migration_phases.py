@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from tests.tree.following import CHECK, EPOCH, FIRST, NEW, OLD, Following, failed, multi
 from tests.tree.world import CHANGED, START_MS
 from znoded.feature_level import UpgradeNeeded

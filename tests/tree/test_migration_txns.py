@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from tests.migrate.files import create, delete, set_acl, set_data
+from tests.migrate.zookeeper_files import create, delete, set_acl, set_data
 from tests.tree import world
 from tests.tree.following import CHECK, FIRST, NEW, OLD, Following, failed, multi
 from tests.tree.world import CHANGED, CHILDREN, CREATED, DELETED, World, only

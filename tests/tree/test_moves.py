@@ -1,4 +1,4 @@
-"""The commands of a tenant's move, on two trees. tests/moves has the order of the steps, and the clients."""
+"""The commands of a tenant's move, on two trees. tests/tenants/moves has the order of the steps, and the clients."""
 
 from __future__ import annotations
 

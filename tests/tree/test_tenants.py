@@ -1,6 +1,6 @@
 """Tenants in the tree: which policies count, who may write them, quotas, usage and the scanner.
 
-tests/server/test_tenant_roles.py tries the roles with every op and route.
+tests/tenants/test_roles.py tries the roles with every op and route.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The session passwords of ZooKeeper, against those that real servers gave."""
 
-from tests.migrate import files
+from tests.migrate import zookeeper_files as files
 from znoded.tree.sessions import zookeeper_password
 
 

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.cell_processes import CellProcesses
-from tests.server_process import ROOT, ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ROOT, ServerProcess, free_port
 from znoded.feature_level import CURRENT
 
 COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0"}

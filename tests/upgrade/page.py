@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.server_process import ROOT, ServerProcess
+from tests.support.server_process import ROOT, ServerProcess
 
 PAGE = ROOT / "docs" / "upgrades.md"
 ADMIN = "127.0.0.1:8080"

@@ -9,7 +9,7 @@ from pathlib import Path
 import h11
 import pytest
 
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.upgrade.conftest import python_of, toml
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.server_process import ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 from tests.upgrade.conftest import python_of
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server_process import ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.test_from_previous_release import connected
 from znoded.feature_level import CURRENT

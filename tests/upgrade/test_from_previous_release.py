@@ -19,9 +19,9 @@ from kazoo.exceptions import ConnectionLoss, NodeExistsError
 from kazoo.retry import KazooRetry
 from kazoo.security import make_digest_acl
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import Release, toml

@@ -10,7 +10,7 @@ import pytest
 from kazoo.client import KazooState
 
 from tests.cli.running import Znoded
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import toml

@@ -6,7 +6,7 @@ import re
 import griffe
 import pytest
 
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS, check_out
 
 pytestmark = pytest.mark.slow

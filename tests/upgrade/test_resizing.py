@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.server_process import ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 from znoded.testing.process import START_TIMEOUT_S
 
 pytestmark = pytest.mark.slow

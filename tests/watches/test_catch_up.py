@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.effort import no_more_work_than
+from tests.support.effort import no_more_work_than
 from znoded.jute.ops import EventType, WatcherType
 from znoded.watches.catch_up import NO_ZXID, Change, Missed, NodeZxids, catch_up
 from znoded.watches.table import Watches

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from kazoo.client import KazooClient
 
-from tests.cell_processes import CellProcesses
 from tests.cli.running import Znoded
 from tests.interop.java_programs import class_path, compile_java
 from tests.recipes.proxy import Proxy
+from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.backup.verify import read_backup

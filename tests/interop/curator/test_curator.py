@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.cell_processes import CellProcesses
-from tests.cli.lock_command import ZNODED
+from tests.cli.lock.lock_command import ZNODED
 from tests.interop.conftest import Parts
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from tests.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, member, proxies
 from tests.interop.programs import Conversation, Report, check_names, run_checks
-from tests.server_process import ROOT, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ROOT, free_port
 from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock
 

@@ -10,9 +10,9 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.cell_processes import CellProcesses
-from tests.proxy_process import ProxyProcess
-from tests.server_process import ServerProcess, free_port
+from tests.support.cluster_processes import CellProcesses
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess, free_port
 from znoded.testing.certificates import Certificates, make_certificates
 from znoded.testing.kazoo_cluster import ManagedCluster, ManagedServer
 from znoded.testing.ports import HOST

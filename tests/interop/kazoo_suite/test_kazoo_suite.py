@@ -14,7 +14,7 @@ import pytest
 from tests.interop.conftest import Parts
 from tests.interop.kazoo_suite.cluster import PROXIES_VARIABLE, TLS_VARIABLE
 from tests.interop.kazoo_suite.plugin import SIZE_VARIABLE, left_out
-from tests.server_process import ROOT
+from tests.support.server_process import ROOT
 
 KAZOO_VERSION = "2.11.0"
 TESTS_IN_THE_WHEEL = 493

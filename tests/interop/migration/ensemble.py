@@ -10,7 +10,7 @@ from pathlib import Path
 
 from bench.server import four_letter_word
 from tests.interop.java_programs import class_path
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 
 JARS_VARIABLE = "ZNODED_ENSEMBLE_JARS"

@@ -18,8 +18,8 @@ from tests.interop.java_programs import class_path, compile_java
 from tests.interop.migration.ensemble import SETTINGS, SMALL_JVM, Ensemble
 from tests.interop.migration.workload import Workload
 from tests.interop.programs import Conversation
-from tests.server_process import ROOT
 from tests.support.ports import free_ports
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.processes import member_pid

@@ -10,9 +10,9 @@ from urllib.request import urlopen
 import pytest
 
 from tests.interop.migration.ensemble import SETTINGS, Ensemble
-from tests.proxy_process import ProxyProcess
-from tests.server_process import ServerProcess, free_port
 from tests.support.codec import EPHEMERAL
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
 from znoded.command import main

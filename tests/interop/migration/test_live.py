@@ -17,12 +17,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.cell_processes import CellProcesses
 from tests.interop.java_programs import class_path, compile_java
 from tests.interop.migration.ensemble import DEADLINE_S, SMALL_JVM, Ensemble
 from tests.interop.migration.workload import Workload
 from tests.interop.programs import Conversation
-from tests.server_process import ROOT
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
 COMMAND = "import sys; from znoded.command import main; sys.exit(main())"

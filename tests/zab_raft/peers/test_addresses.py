@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.address import IPv4Address
 from twisted.internet.defer import CancelledError
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.zab_raft.peers.loop import Member
 from znoded.zab_raft.peers.identity import NO_CELL
 from znoded.zab_raft.peers.own_line import Listing

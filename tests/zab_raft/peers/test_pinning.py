@@ -7,7 +7,7 @@ from cryptography import x509
 from OpenSSL import crypto
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.pki import Pki
+from tests.support.pki import Pki
 from tests.zab_raft.peers.loop import CELL, connect, introduce
 from znoded.cli.server.certs import _issue
 from znoded.command import main

@@ -9,9 +9,9 @@ import pytest
 
 from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.journal import member
+from tests.zab_raft.replica.recovery.test_repair import exclude, flip_in_checkpoint, refusal
+from tests.zab_raft.replica.startup.test_seeds import Backups, seeded, stop_waiting
 from tests.zab_raft.replica.test_membership_changes import change, voters
-from tests.zab_raft.replica.test_repair import exclude, flip_in_checkpoint, refusal
-from tests.zab_raft.replica.test_seeds import Backups, seeded, stop_waiting
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership

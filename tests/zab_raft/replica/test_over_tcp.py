@@ -9,7 +9,7 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, gatherResults
 
-from tests.server_process import free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import reactor_until
 from tests.zab_raft.journal import application_of
 from tests.zab_raft.replica.journal import CellJournal, command

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.server_process import ServerProcess
+from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from znoded.command import main
 from znoded.config.znoded_data import holds_its_log

@@ -1,0 +1,116 @@
+"""Secured members as processes: the ten commands of docs/security.md as they stand there, and mixed ports."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException
+
+from tests.support.cluster_processes import CellProcesses
+from tests.support.pki import PASSWORD, Pki
+from tests.support.server_process import ROOT, ServerProcess, free_port
+
+pytestmark = pytest.mark.slow
+
+
+def test_the_ten_commands(tmp_path: Path) -> None:
+    script = re.search(r"```sh\n(.*?)```", (ROOT / "docs/security.md").read_text(), re.DOTALL)[1]
+    for port in "2281", "2888", "8080":
+        script = re.sub(rf"\b{port}\b", str(free_port()), script)
+    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    try:
+        script = script.replace("# 10.", "until znoded status > status.txt; do sleep 0.2; done\n# 10.")
+        done = subprocess.run(
+            ["bash", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180
+        )
+    finally:
+        for pid_file in tmp_path.glob("*.pid"):
+            with suppress(OSError):
+                os.kill(int(pid_file.read_text()), signal.SIGKILL)
+    logs = "".join(path.read_text() for path in tmp_path.glob("member-*.log"))
+    assert done.returncode == 0, done.stdout + done.stderr + logs
+    assert re.search(r"user=127\.0\.0\.1,CN=client\t.*operation=create\tznode=/hello\t.*result=success", done.stdout)
+    assert "refused, as it should be" in done.stdout
+    rows = [line.split("\t") for line in (tmp_path / "status.txt").read_text().splitlines()[2:]]
+    assert [row[0] for row in rows if "-" not in row] == ["1", "2", "3"], rows
+    assert "peer did not return a certificate" in logs
+    assert "Traceback" not in logs
+
+
+def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -> None:
+    pki, api_port, metrics_port = Pki(tmp_path), free_port(), free_port()
+    table = f'certificate = "{pki.issue("member").pkcs12()}"\npassword = "{PASSWORD}"\nclient_ca = "{pki.ca}"\n'
+    toml = f"""
+        [auth]\nrequire = ["x509"]\nsuperusers = ["x509:CN=ops"]
+        [client.tls]\nlisten = []\nport_unification = true\n{table}
+        [admin.tls]\nport_unification = true\n{table}
+        [api]\nlisten = "tcp:{api_port}:interface=127.0.0.1"\n[api.tls]\nclient_auth = "want"\n{table}
+        [metrics]\nlisten = "tcp:{metrics_port}:interface=127.0.0.1"\n[metrics.tls]\n{table}
+    """
+    anonymous, app, ops = (ssl.create_default_context(cafile=pki.ca) for _ in range(3))
+    for context, name in (anonymous, None), (app, "app"), (ops, "ops"):
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        if name:
+            context.load_cert_chain(pki.issue(name).pem)
+
+    def get(port: int, path: str, context: ssl.SSLContext) -> tuple[int, bytes]:
+        try:
+            with urllib.request.urlopen(f"https://127.0.0.1:{port}{path}", context=context, timeout=30) as response:
+                return response.status, response.read()
+        except urllib.error.HTTPError as error:
+            with error:
+                return error.code, error.read()
+
+    with ServerProcess(tmp_path, toml) as member:
+        for wrap in (lambda plain: plain), (lambda plain: app.wrap_socket(plain, server_hostname="localhost")):
+            with wrap(socket.create_connection(("127.0.0.1", member.port), timeout=30)) as connection:
+                connection.sendall(b"ruok")
+                assert connection.recv(4) == b"imok"
+        assert get(api_port, "/v1/get?key=/", app)[0] == 200
+        status, body = get(api_port, "/v1/get?key=/", anonymous)
+        assert (status, json.loads(body)["error"]["code"]) == (401, "auth_failed")
+        assert [get(member.admin_port, "/backup", context)[0] for context in (app, ops)] == [401, 200]
+        assert b'use="metrics"' in get(metrics_port, "/metrics", app)[1]
+        with pytest.raises(OSError, match=r"(?i)certificate|reset|closed|EOF|pipe"):
+            get(metrics_port, "/metrics", anonymous)
+    log = member.log_path.read_text()
+    assert "a login with x509 is required" in log
+    assert "Traceback" not in log
+
+
+@pytest.mark.parametrize("rounds", [(0, 1, 1), (1, 2, 2), (2, 3, 3)])
+def test_members_of_neighbouring_rounds_work_together_while_tls_is_switched_on(tmp_path: Path, rounds) -> None:
+    pki = Pki(tmp_path)
+    table = f'[cell.tls]\ncertificate = "{pki.issue("member").pem}"\nca = "{pki.ca}"\ncrl = "{pki.crl}"\n'
+    unified = f"{table}port_unification = true\n"
+    tables = ["", f"{unified}dial_plain = true\n", unified, table]
+    with CellProcesses(tmp_path, lambda number: f"audit.enabled = true\n{tables[rounds[number - 1]]}") as cell:
+        for count, member in enumerate(cell, 1):
+            client = KazooClient(member.address)
+            client.start(timeout=60)
+            try:
+                client.create("/n", sequence=True)
+                assert len(client.get_children("/")) == 1 + count
+                with pytest.raises(KazooException):  # it is switched off
+                    client.reconfig(joining=None, leaving="9", new_members=None)
+            finally:
+                client.stop()
+                client.close()
+    for log in (member.log_path.read_text() for member in cell):
+        assert "Traceback" not in log
+        # Each audits its own client only.
+        audited = re.findall(r"user=127\.0\.0\.1\t.*operation=(\w+).*result=(\w+)", log)
+        assert audited == [("create", "success"), ("reconfig", "failure")]

@@ -1,0 +1,577 @@
+"""`znoded revert`, and the command that `rm -r` prints."""
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+from contextlib import ExitStack, contextmanager
+from http.client import HTTPConnection
+from unittest.mock import patch
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+import pytest
+from kazoo.exceptions import ConnectionLoss
+from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.security import make_acl, make_digest_acl
+
+from tests.cli.running import Znoded, connected
+from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded.cli.connection.kazoo_requests import multi
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history import conditional_writes, revert
+from znoded.cli.history.conditional_writes import Writer
+from znoded.cli.znodes import tree_reader
+from znoded.jute.ops import Op
+from znoded.jute.records import CreateRequest, CreateTtlRequest
+from znoded.testing.certificates import make_certificates
+from znoded.tree.acl import OPEN_ACL
+
+READ_ONLY = [make_acl("world", "anyone", read=True)]
+ONLY_BOB = [make_digest_acl("bob", "pw", all=True)]
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("revert"), "client.drain_ms = 0") as process:
+        yield process
+
+
+@pytest.fixture(scope="module")
+def forgetful(tmp_path_factory):
+    """Another cluster, with a short history and no word but `srvr`."""
+    toml = "client.drain_ms = 0\nhistory.bytes = 1048576\nlog.checkpoint_interval_ms = 10\nwords.allow = []"
+    with ServerProcess(tmp_path_factory.mktemp("forgetful"), toml) as process:
+        yield process
+
+
+@pytest.fixture(scope="module")
+def session(server):
+    with connected(server.address, auth_data=[("digest", "ann:pw"), ("digest", "bob:pw")]) as client:
+        yield client
+
+
+@pytest.fixture
+def client(session):
+    """Each test has a chroot of its own."""
+    session.chroot = ""
+    session.chroot = session.create("/test-", sequence=True)
+    return session
+
+
+@pytest.fixture(autouse=True)
+def temporary_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+
+
+@pytest.fixture
+def znoded(server, client):
+    return Znoded(server.address + client.chroot, server.admin_port)
+
+
+def now(client):
+    client.sync("/")
+    return client.last_zxid
+
+
+def state(client, path="/"):
+    found = {path: (client.get(path)[0], client.get_acls(path)[0])}
+    for name in client.get_children(path):
+        found |= state(client, f"{path.rstrip('/')}/{name}")
+    return found
+
+
+def create_all(client, paths):
+    with client.transaction() as transaction:
+        for path in paths:
+            transaction.create(path, b"kept")
+
+
+def printed(text):
+    """The arguments that a shell makes of the first command in the text."""
+    line = next(line for line in text.splitlines() if line.startswith("  znoded revert "))
+    script = f"znoded() {{ printf '%s\\0' \"$@\"; }}\n{line}"
+    return subprocess.run(["sh", "-c", script], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
+
+
+def get(server, route):
+    with urlopen(f"http://127.0.0.1:{server.admin_port}{route}", timeout=60) as response:
+        return json.load(response)
+
+
+@contextmanager
+def before(owner, name, interfere, call=1):
+    """Runs `interfere` just before that call of a function."""
+    calls, real = [], getattr(owner, name)
+
+    def wrapped(*arguments):
+        calls.append(None)
+        if len(calls) == call:
+            interfere()
+        return real(*arguments)
+
+    with patch.object(owner, name, wrapped):
+        yield
+
+
+def test_it_shows_and_makes_every_kind_of_change_and_can_be_undone(znoded, client):
+    for path, value in ("/a", b""), ("/a/null", None), ("/a/binary", b"\xff\0"), ("/a/b", b"1"), ("/a-b", b"other"):
+        client.create(path, value)
+    client.create("/a/b/secret\u202e", b"\x1b[2J", acl=ONLY_ANN)
+    then, was = now(client), state(client, "/a")
+    client.set("/a/null", b"")
+    client.set_acls("/a/binary", ONLY_ANN)
+    client.delete("/a/b", recursive=True)
+    client.create("/a/new/child", makepath=True)
+    client.set("/a-b", b"later")
+    changed, fired = state(client), []
+    client.exists("/a/b", watch=fired.append)
+
+    command = "revert", "/a", "--to", then, *ANN
+    rows = [line.split("\t") for line in znoded.ok(*command, "--dry-run").splitlines()]
+    assert [row[:2] for row in rows[:-1]] == [
+        *(["delete", "/a/new"], ["delete", "/a/new/child"], ["create", "/a/b"], ["create", "/a/b/secret\\u202e"]),
+        *(["value", "/a/null"], ["acl", "/a/binary"]),
+    ]
+    assert (rows[3][2], rows[4][2]) == ("\\x1b[2J", "(empty) -> (null)")
+    assert znoded.json(*command, "-n")["value"] == [{"path": "/a/null", "from": {"value": ""}, "to": {"value": None}}]
+    assert znoded(*command, stdin=b"n\n").status == 1
+    assert state(client) == changed
+
+    done = znoded(*command, "--yes")
+    assert (done.status, state(client, "/a"), client.get("/a-b")[0]) == (0, was, b"later")
+    wait_until(lambda: fired)
+    assert znoded.ok(*command).startswith("nothing to do")
+    znoded.ok(*printed(done.err), "--yes", *ANN)
+    assert state(client) == changed
+
+
+def test_it_asks_and_notices_a_change_before_the_answer(znoded, client):
+    create_all(client, ["/a", *(f"/a/{number}" for number in range(30))])
+    then = now(client)
+    znoded.ok("rm", "-r", "/a")
+
+    def answered(text, meanwhile=lambda: None):
+        with before(revert, "_ask", meanwhile):
+            return znoded("revert", "/a", "--to", then, stdin=text, terminal=True)
+
+    assert "no answer; nothing was changed; --yes" in answered(b"").err
+    assert answered(b"\xff\n").err.endswith("\nnothing was changed\n")
+    refused = answered(b"\n")
+    assert (refused.status, len(refused.out.splitlines()), client.exists("/a")) == (1, 14, None)
+    assert "/a was changed by another client meanwhile; nothing" in answered(b"y\n", lambda: client.create("/a")).err
+    assert client.get_children("/a") == []
+    assert (answered(b"y\n").status, len(client.get_children("/a"))) == (0, 30)
+
+
+def test_it_goes_on_without_the_admin_listener_after_the_question(znoded, client):
+    create_all(client, ["/a", "/a/kept", "/a/gone"])
+    then, was = now(client), state(client)
+    client.delete("/a/gone")
+
+    def answered(meanwhile):
+        with ExitStack() as down:
+            refused = patch.object(HTTPConnection, "connect", side_effect=ConnectionRefusedError)
+            with before(revert, "_ask", lambda: (meanwhile(), down.enter_context(refused))):
+                return znoded("revert", "/a", "--to", then, stdin=b"y\n")
+
+    assert "/a/kept was changed by another client" in answered(lambda: client.set("/a/kept", b"theirs")).err
+    assert (answered(lambda: None).status, state(client)) == (0, was)
+
+
+def test_the_loss_of_the_member_of_the_operator_token_names_the_way_out(server, znoded, client):
+    then = now(client)
+    client.create("/a")
+
+    for owner, name, error, told in (
+        (revert, "_ask", KazooTimeoutError, "nothing was changed"),
+        (Writer, "_write", ConnectionLoss, "may have been applied"),
+    ):
+        with patch.object(owner, name, side_effect=error):
+            done = znoded("revert", "/a", "--to", then, "--data-dir", server.data_dir, stdin=b"y\n")
+        assert f"{told}; if this member stays down, repeat the command on another" in done.err
+        assert ("may have been applied" in done.err) == (owner is Writer)
+
+
+def test_rm_prints_a_command_that_needs_no_environment(server, client):
+    root = "/it's $(a) \u202e b"
+    create_all(client, [root, f"{root}/w", *(f"{root}/w/{number}" for number in range(1010)), f"{root}/w-x"])
+    client.create(f"{root}/w/5/deep", acl=ONLY_ANN)
+    bare, hosts = Znoded(), ("--hosts", server.address + client.chroot)
+    was = bare.ok("dump", root, *hosts, *ANN)
+    past = "--admin", f"127.0.0.1:{server.admin_port}", "--at", "now"
+    assert bare("rm", "-rn", root, *hosts).err == ""
+    done = bare("rm", "-r", root, *hosts, *ANN)
+    assert "ZNODED_AUTH" in done.err
+    assert "pw" not in done.err
+    assert client.exists(root) is None
+    bare.ok(*printed(done.err), "--yes", *ANN)
+    assert bare.ok("dump", root, *hosts, *past, *ANN) == was
+
+
+def test_a_partly_denied_rm_is_undone_by_the_same_identity(znoded, client):
+    create_all(client, ["/a", "/a/open"])
+    client.create("/a/secret", acl=ONLY_ANN)
+    client.create("/a/secret/child")
+    was, done = state(client), znoded("rm", "-r", "/a")
+    assert (done.status, client.get_children("/a")) == (1, ["secret"])
+    client.create("/a/later")
+    client.create("/a/later/secret", acl=ONLY_ANN)
+    left = znoded.json(*printed(done.err), "-y")["leave"]
+    assert {each["path"] for each in left} == {"/a/secret", "/a/later", "/a/later/secret"}
+    client.delete("/a/later", recursive=True)
+    assert state(client) == was
+
+
+def test_missing_parents_come_back_and_a_later_subtree_goes(znoded, client):
+    empty = now(client)
+    client.create("/a", b"top", acl=ONLY_ANN)
+    create_all(client, ["/a/b", "/a/b/c", "/a/other"])
+    then = now(client)
+    client.delete("/a", recursive=True)
+    done = znoded("revert", "/a/b/c", "--to", then, "-y", *ANN)
+    assert state(client, "/a").keys() == {"/a", "/a/b", "/a/b/c"}
+    assert state(client)["/a"] == (b"top", ONLY_ANN)
+    assert printed(done.err)[1] == "/a"
+    znoded.ok("revert", "/", "--to", empty, "-y", *ANN)
+    assert client.get_children("/") == []
+    assert "neither now nor" in znoded.ok("revert", "/a", "--to", empty)
+
+
+def test_ephemerals_are_left_alone(znoded, client):
+    create_all(client, ["/a", "/a/taken", "/a/taken/child"])
+    client.create("/a/gone", ephemeral=True)
+    client.create("/a/live", b"1", ephemeral=True)
+    then = now(client)
+    client.delete("/a/gone")
+    client.set("/a/live", b"2")
+    client.delete("/a/taken", recursive=True)
+    for path in "/a/taken", "/a/lock/holder":
+        client.create(path, ephemeral=True, makepath=True)
+    expected = state(client)
+    client.create("/a/lock/extra")
+    left = znoded.json("revert", "/a", "--to", then, "-y")["leave"]
+    assert ({each["path"] for each in left}, state(client)) == ({"/a/taken", "/a/lock"}, expected)
+
+
+def test_containers_and_ttl_znodes_come_back_as_such(server, znoded, client):
+    root = f"{client.chroot}/a".encode()
+    container = Op.CREATE_CONTAINER, CreateRequest(root, b"", OPEN_ACL, 4)
+    multi(Connection(), client, (container, (Op.CREATE_TTL, CreateTtlRequest(root + b"/t", b"", OPEN_ACL, 5, 10**7))))
+    znoded.ok(*printed(znoded("rm", "-r", "/a").err), "-y")
+    assert get(server, f"/znode?path={root.decode()}")["container"]
+    assert get(server, f"/znode?path={root.decode()}/t")["ttl_ms"] == 10**7
+
+
+@pytest.mark.parametrize("sweep_before", [(Writer, "_write"), (conditional_writes, "multi")])
+def test_the_removal_of_empty_containers_does_not_stop_it(znoded, client, sweep_before):
+    for path in "/a", "/a/lock":
+        container = Op.CREATE_CONTAINER, CreateRequest(f"{client.chroot}{path}".encode(), b"", OPEN_ACL, 4)
+        multi(Connection(), client, (container,))
+        with client.transaction() as transaction:
+            for _ in range(50):
+                transaction.create(f"{path}/used")
+                transaction.delete(f"{path}/used")
+    client.create("/a/queued")
+    command = printed(znoded("rm", "-r", "/a").err)
+
+    def sweep():
+        for path in "/a/lock", "/a":
+            if (stat := client.exists(path)) and not stat.numChildren:
+                client.delete(path)
+
+    assert "/a: its sequence counter" in znoded.fails(*command, "-y", "--max-sequence-steps", 10)
+    with before(*sweep_before, sweep, call=2):
+        znoded.ok(*command, "-y")
+    assert client.get_children("/a") == ["queued"]
+    assert client.create("/a/", sequence=True) == "/a/0000000052"
+    assert znoded.json("revert", "/a/lock", *command[2:], "-n", "--max-sequence-steps", 10)["counter"] == []
+
+
+def test_a_login_restores_its_own_acl_without_the_admin_permission(server, znoded, client):
+    own = [make_digest_acl("ann", "pw", read=True, create=True, delete=True)]
+    client.create("/a", acl=own)
+    client.create("/a/key", b"secret", acl=[make_digest_acl("ann", "pw", read=True)])
+    was = state(client)
+    client.create("/namesake", acl=[*own, make_digest_acl("ann", "other", write=True)])
+    assert "ann:x:" in znoded.ok("acl", "/a", "--at", now(client), *ANN)
+    znoded.ok(*printed(znoded("rm", "-r", "/a", *ANN).err), "-y", *ANN)
+    assert "only the admin permission" in znoded.fails(*printed(znoded("rm", "-r", "/namesake", *ANN).err), "-y", *ANN)
+    stored = znoded.json("dump", "/a/key", "--data-dir", server.data_dir)["znodes"][0]["acl"]
+    assert (state(client), stored) == (was, [f"digest:{own[0].id.id}:r"])
+
+
+def test_a_sequence_counter_is_above_that_of_every_incarnation(znoded, client):
+    def use(count):
+        return [client.create("/q/item-", sequence=True, makepath=True) for _ in range(count)]
+
+    use(2)
+    client.create("/q/at-1700000000")
+    then = now(client)
+    for count in 3, 20, 1:
+        client.delete("/q", recursive=True)
+        use(count)
+    command = "revert", "/q", "--to", then, "-y"
+    assert "--max-sequence-steps 17 " in znoded.fails(*command, "--max-sequence-steps", 5)
+    assert "may repeat" in znoded(*command, "-n", "--max-sequence-steps", 5, "--allow-sequence-reuse").err
+    znoded.ok(*command)
+    assert sorted(client.get_children("/q")) == ["at-1700000000", "item-0000000000", "item-0000000001"]
+    assert use(1) == ["/q/item-0000000020"]
+
+    for name, count in ("a", 7), ("b", 9):
+        for _ in range(count):
+            client.delete(client.create(f"/two/{name}/used", makepath=True))
+    command = *printed(znoded("rm", "-r", "/two").err), "-y", "--max-sequence-steps"
+    assert "--max-sequence-steps 9 " in znoded.fails(*command, 5)
+    znoded.ok(*command, 9)
+
+    client.create("/copied/item-0000000040", makepath=True)
+    znoded.ok(*printed(znoded("rm", "-r", "/copied").err), "-y")
+    assert client.create("/copied/item-", sequence=True) == "/copied/item-0000000041"
+
+
+def test_what_is_hidden_or_denied_changes_nothing(server, znoded, client):
+    create_all(client, ["/a", "/a/open"])
+    client.create("/a/hashes", acl=[*ONLY_ANN, make_acl("world", "anyone", read=True, write=True)])
+    first = now(client)
+    client.set("/a/hashes", b"changed")
+    znoded.ok("revert", "/a", "--to", first, "-y")  # the ACL is not needed
+    client.create("/a/secret", acl=ONLY_ANN)
+    create_all(client, ["/a/secret/name", "/a/secret-not"])
+    second = now(client)
+    client.delete("/a", recursive=True)
+    assert "/a/hashes: only the admin permission" in znoded.fails("revert", "/a", "--to", first, "-y")
+    assert "/a/secret: permission denied" in znoded.fails("revert", "/a", "--to", second, "-y")
+    client.set_acls("/", READ_ONLY)
+    assert "does not give this identity create" in znoded.fails("revert", "/a", "--to", second, "-y", *ANN)
+    assert client.get_children("/") == []
+    znoded.ok("revert", "/a", "--to", second, "-y", "--data-dir", server.data_dir)
+    assert client.exists("/a/secret/name")
+
+    route, seen = f"/znode/subtree?path={client.chroot}/a&revision={second}&limit=1", []
+    while not seen or seen[-1]["more"]:
+        seen.append(get(server, f"{route}&after={seen[-1]['znodes'][0]['path'] if seen else ''}"))
+    names = [(each["path"].rpartition("/")[2], "stat" in each) for page in seen for each in page["znodes"]]
+    assert names == [("hashes", True), ("open", True), ("secret", False), ("secret-not", True)]
+    with pytest.raises(HTTPError, match="403") as refused:
+        get(server, f"/znode/subtree?path={client.chroot}/a/secret")
+    refused.value.close()
+
+
+def test_the_counter_of_a_hidden_incarnation_is_not_told(znoded, client):
+    client.create("/q")
+    then = now(client)
+    client.create("/q/child")
+    client.set_acls("/q", ONLY_ANN)
+    client.delete("/q", recursive=True)
+    assert "may not read the sequence counter" in znoded.fails("revert", "/q", "--to", then, "-y")
+    assert znoded.json("revert", "/q", "--to", then, "-y", *ANN)["counter"] == [{"path": "/q", "to": 1}]
+
+
+def test_no_value_is_ever_under_the_other_acl(server, znoded, client):
+    client.create("/a", b"of ann", acl=ONLY_ANN)
+    then = now(client)
+    client.set_acls("/a", ONLY_BOB)
+    client.set("/a", b"of bob")
+    start, operator = now(client), ("--data-dir", server.data_dir)
+    znoded.ok("revert", "/a", "--to", then, "-y", *operator)
+    assert state(client, "/a") == {"/a": (b"of ann", ONLY_ANN)}
+    for revision in range(start, now(client) + 1):
+        (znode,) = json.loads(znoded.ok("dump", "/a", "--at", revision, *operator))["znodes"]
+        assert {entry.split(":")[1] for entry in znode["acl"] if "r" in entry.split(":")[-1]} <= {znode["value"][3:]}
+
+
+@pytest.mark.parametrize("login", [(), ANN])
+def test_a_second_run_finishes_below_a_read_only_parent(server, znoded, client, login):
+    create_all(client, ["/a", *(f"/a/{number}" for number in range(50))])
+    client.set_acls("/a", READ_ONLY)
+    was = state(client)
+    command = printed(znoded("rm", "-r", "/a", "--data-dir", server.data_dir).err)[:4]
+
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with before(Writer, "_write", interrupt, call=2):
+        done = znoded(*command, "-y", *login)
+    assert done.status == 130
+    assert "stopped after creating 32 znodes" in done.err
+    assert "temporary ACL" in done.err
+    znoded.ok(*printed(done.err.partition("to do the rest")[2]), "-y", *login)
+    assert state(client) == was
+
+
+INTERFERENCES = {
+    "/a/value was given another value": lambda client: client.set("/a/value", b"theirs"),
+    "/a/extra was deleted and created again": lambda client: (client.delete("/a/extra"), client.create("/a/extra")),
+    "/a/extra was given a child": lambda client: client.create("/a/extra/child"),
+    "/a/extra was deleted": lambda client: client.delete("/a/extra"),
+    "/a/value was given another ACL": lambda client: client.set_acls("/a/value", ONLY_ANN),
+    "/a/gone was created": lambda client: client.create("/a/gone", b"kept"),
+}
+
+
+@pytest.mark.parametrize("told", INTERFERENCES)
+def test_it_stops_at_a_concurrent_change(znoded, client, told):
+    create_all(client, ["/a", "/a/value", "/a/gone"])
+    then, theirs = now(client), {}
+    client.set("/a/value", b"new")
+    client.delete("/a/gone")
+    client.create("/a/extra")
+    with before(Writer, "_write", lambda: (INTERFERENCES[told](client), theirs.update(state(client)))):
+        done = znoded("revert", "/a", "--to", then, "-y")
+    assert (done.status, done.err.splitlines()[-1]) == (1, f"{told} by another client meanwhile")
+    assert state(client) == theirs
+
+
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_it_goes_on_when_every_first_answer_is_lost(znoded, client, is_applied):
+    create_all(client, ["/a", "/a/value", "/a/q", *(f"/a/q/{number}" for number in range(80))])
+    for number in range(40):
+        client.delete(f"/a/q/{number}")
+    client.set_acls("/a/value", ONLY_ANN)
+    then, was = now(client), znoded.ok("dump", "/a/q")
+    client.set_acls("/a/value", [*ONLY_ANN, *READ_ONLY])
+    client.set("/a/value", b"new")
+    client.delete("/a/q", recursive=True)
+    client.create("/a/extra")
+    calls = []
+
+    def lossy(real):
+        def send(writer, batch):
+            calls.append(batch[0])
+            is_first = calls.count(batch[0]) == 1
+            if is_applied or not is_first:
+                real(Writer(writer._tree, dict(writer._stats)) if is_first else writer, batch)
+            if is_first:
+                raise ConnectionLoss
+
+        return send
+
+    with patch.multiple(Writer, _commit=lossy(Writer._commit), _set_acls=lossy(Writer._set_acls)):
+        znoded.ok("revert", "/a", "--to", then, "-y", *ANN)
+    assert (znoded.ok("dump", "/a/q"), sorted(client.get_children("/a"))) == (was, ["q", "value"])
+    assert (state(client, "/a/value"), client.exists("/a/value").version) == ({"/a/value": (b"kept", ONLY_ANN)}, 2)
+
+
+def test_a_change_between_the_check_and_the_write_is_reported(znoded, client):
+    client.create("/a", b"old")
+    then = now(client)
+    client.set("/a", b"new")
+    with before(conditional_writes, "multi", lambda: (client.delete("/a"), client.create("/a"), client.set("/a", b""))):
+        assert "/a was deleted and created again" in znoded("revert", "/a", "--to", then, "-y").err
+
+
+def test_a_quota_applies_and_deletions_come_first(server, znoded, client):
+    create_all(client, ["/a", "/a/1", "/a/2"])
+    then = now(client)
+    client.delete("/a/1")
+    client.create("/a/3")
+    quota, plain = f"/zookeeper/quota{client.chroot}/a", Znoded(server.address, server.admin_port)
+    plain.ok("create", "-p", f"{quota}/zookeeper_limits", "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=2")
+    plain.ok("create", f"{quota}/zookeeper_stats", "count=0,bytes=0")
+    assert znoded("revert", "/a", "--to", then, "-y").err.endswith("/a/1: a quota or a size limit is exceeded\n")
+    plain.ok("set", f"{quota}/zookeeper_limits", "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=3")
+    znoded.ok("revert", "/a", "--to", then, "-y")
+    assert sorted(client.get_children("/a")) == ["1", "2"]
+    assert "belongs to the server" in plain.fails("revert", quota, "--to", then, "-y")
+
+
+def test_a_short_history_or_another_cluster_changes_nothing(server, forgetful):
+    znoded = Znoded(forgetful.address, forgetful.admin_port)
+    with connected(forgetful.address) as client:
+        create_all(client, ["/a", "/a/b", "/flood"])
+        command = printed(znoded("rm", "-r", "/a").err)
+        assert "is not of the cluster" in znoded.fails(*command, "-y", "--admin", f"127.0.0.1:{server.admin_port}")
+
+        def is_forgotten():
+            client.set("/flood", os.urandom(200_000))
+            return get(forgetful, "/znode/revision")["oldest_revision"] > int(command[3])
+
+        wait_until(is_forgotten)
+        for moment in command[3], "1h":
+            told = znoded.fails("revert", "/a", "--to", moment, "-y")
+            assert all(part in told for part in ("reaches back to 20", "revision", "nothing was changed", "-backup"))
+        assert client.exists("/a") is None
+
+
+def test_an_interrupted_run_saves_what_the_history_may_lose(znoded, client):
+    create_all(client, ["/a", "/a/value", *(f"/a/{number}" for number in range(50))])
+    client.set_acls("/a/9", ONLY_ANN)
+    then, was = now(client), state(client)
+    for number in range(50):
+        client.delete(f"/a/{number}")
+    client.set("/a/value", b"new")
+
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with before(Writer, "_write", interrupt, call=2):
+        saved = re.search(r"for /a from (.*)", znoded("revert", "/a", "--to", then, "-y", *ANN).err)[1]
+    assert (os.stat(saved).st_mode & 0o777, client.exists("/a/9")) == (0o600, None)
+    znoded.ok("load", "--overwrite", "/a", saved, *ANN)
+    assert state(client) == was
+
+
+def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, client):
+    client.create("/a")
+    done = Znoded(server.address + client.chroot, forgetful.admin_port)("rm", "-r", "/a")
+    assert printed(done.err)[-2:] == ["--admin", f"http://127.0.0.1:{server.admin_port}"]
+
+
+def test_rm_guesses_no_admin_listener(forgetful):
+    znoded = Znoded(forgetful.address)
+    znoded.ok("create", "/unnamed")
+    told = znoded("rm", "-r", "/unnamed").err
+    assert ("ZNODED_ADMIN" in told, "--admin" in told) == (True, False)
+
+
+def test_a_member_without_the_new_routes_is_read_znode_by_znode(znoded, client):
+    create_all(client, ["/a", "/a/b", "/a/b/c"])
+    was, command = state(client), printed(znoded("rm", "-r", "/a").err)
+    with patch.object(tree_reader, "SUBTREE_ROUTE", "/absent"), patch.object(revert, "COUNTERS_ROUTE", "/absent"):
+        assert "may repeat" in znoded(*command, "-y").err
+    assert state(client) == was
+
+
+def test_from_a_backup(server, znoded, client, tmp_path):
+    client.create("/a", None)
+    client.create("/a/secret", b"\xff", acl=ONLY_ANN)
+    client.create("/a/secret/child")
+    was, archive = state(client), tmp_path / "one.backup"
+    Znoded("", server.admin_port).ok("backup", archive, "--data-dir", server.data_dir)
+    with urlopen(f"http://127.0.0.1:{server.admin_port}/backup", b"", timeout=60) as response:
+        directory = json.load(response)["path"]
+    client.create("/a/item-", sequence=True)
+    (tmp_path / "cut.backup").write_bytes(archive.read_bytes()[:-40])
+    for name in "cut.backup", "absent":
+        assert "nothing was changed" in znoded.fails("revert", "/a", "--from-backup", tmp_path / name, "-y")
+    for place in archive, directory:
+        client.delete("/a", recursive=True)
+        znoded.ok("revert", "/a", "--from-backup", place, "-y", *ANN)
+        assert state(client) == was
+    assert client.create("/a/item-", sequence=True) == "/a/item-0000000002"
+
+
+@pytest.mark.slow
+def test_a_tenant_over_tls_and_a_worker(tmp_path):
+    files, port = make_certificates(tmp_path), free_port()
+    tls = f'certificate = "{files.server_certificate}", private_key = "{files.server_key}"'
+    tls += f', client_ca = "{files.ca_certificate}"'
+    toml = (
+        f'client.workers = 1\nclient.drain_ms = 0\nclient.tls = {{listen = ["tcp:{port}:interface=127.0.0.1"], {tls}}}'
+    )
+    (tmp_path / "server").mkdir()
+    toml += f'\nadmin.tls = {{{tls}, client_auth = "want", port_unification = true}}'
+    with ServerProcess(tmp_path / "server", toml) as server:
+        znoded, ann = Znoded(), f"digest:{ONLY_ANN[0].id.id}"
+        login = "--tls-ca", files.ca_certificate, "--tls-cert", files.client_certificate, "--tls-key", files.client_key
+        hosts = "--hosts", f"localhost:{port}", *login
+        znoded.ok("tenant", "set", "t", "--grant", "writer", ann, *hosts, "--data-dir", server.data_dir)
+        znoded.ok("create", "-p", "/t/a/b", "kept", *hosts, *ANN)
+        command = printed(znoded("rm", "-r", "/t/a", *hosts, *ANN).err)
+        assert "permission denied" in znoded.fails(*command, "-y")
+        znoded.ok(*command, "-y", *ANN)
+        assert znoded.ok("get", "/t/a/b", *hosts, *ANN) == "kept"

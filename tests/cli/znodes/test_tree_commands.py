@@ -1,0 +1,252 @@
+"""The tree commands on a default znoded."""
+
+import json
+import signal
+
+import pytest
+from click import ClickException
+from kazoo.protocol.states import KeeperState
+
+from tests.cli.running import Znoded, connected
+from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, TreeCommands
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded import __version__
+from znoded.cli.cluster import cluster_view
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes.dump_format import BadDump, parse_dump
+from znoded.testing.certificates import make_certificates
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("commands"), '[auth.sasl_users]\nbob = "secret"\n') as process:
+        yield process
+
+
+class TestOnZnoded(TreeCommands):
+    @pytest.fixture
+    def hosts(self, server):
+        return server.address
+
+    def test_the_past(self, server, chrooted, client):
+        znoded = Znoded(chrooted, server.admin_port)
+        client.create("/p/gone", b"old", makepath=True)
+        client.create("/p/secret", b"s", acl=ONLY_ANN)
+        then, dumped = client.exists("/p/secret").czxid, znoded.ok("dump", "/p", *ANN)
+        client.set("/p/gone", b"new")
+        client.delete("/p/gone")
+        assert znoded.ok("get", "/p/gone", "--at", hex(then)) == "old"
+        assert znoded.ok("dump", "/p", "--at", then, *ANN) == dumped
+        assert "permission denied" in znoded.fails("get", "/p/secret", "--at", then)
+        assert "future" in znoded.fails("ls", "/p", "--at", then + 10**6)
+        assert [each["kind"] for each in znoded.json("history", "/p/gone")] == ["deleted", "data_changed", "created"]
+        assert "-old\n+new\n" in znoded.ok("history", "/p/gone", "--diff")
+        assert "hidden by ACLs" in znoded.fails("history", "/p/secret")
+        assert "give --admin" in Znoded(chrooted).fails("get", "/p", "--at", then)
+
+    def test_a_subtrees_changes_and_their_authors(self, server, chrooted):
+        znoded, operator = Znoded(chrooted, server.admin_port), ("--data-dir", server.data_dir)
+        for number in range(6):
+            znoded.ok("create", "--parents", f"/p/\u202e{number}")
+        with connected(chrooted) as client:
+            client.add_auth("digest", "\x1b[2Jeve:pw")
+            client.delete("/p", recursive=True)
+        newest, *others = (line.split("\t") for line in znoded.ok("history", "-r", "/p", *operator).splitlines())
+        whole = int(newest[0]) - 1
+        assert newest[2:6] == ["deleted", "/p", "-", f"7 znodes, all there at revision {whole}"]
+        assert newest[6].startswith("digest:\\x1b[2Jeve 127.0.0.1 0x")
+        assert (others[0][3], others[0][6].split()[0], len(others)) == ("/p/\\u202e5", "anonymous", 7)
+        assert len(znoded.json("ls", "/p", "--at", whole)) == 6
+        assert len(znoded.json("history", "-r", "/p", "--no-fold")) == 14
+        assert "  by digest:" in znoded.ok("history", "-r", "/p", "-n", 1, "--diff", *operator)
+        for options in [], ["-r"], ["--diff"], ["--json"]:
+            shown = znoded("history", "/p", *options, terminal=True)
+            assert ("eve" in shown.out, "only operators" in shown.err) == (False, True)
+        assert "--recursive shows the revision" in znoded("history", "/p").err
+        assert not znoded("history", "/p/\u202e0").err
+        with connected(chrooted) as client:
+            client.add_auth("digest", "ann:pw")
+            client.create("/e", ephemeral=True)
+        assert znoded.json("history", "/e", *operator)[0]["author"] | {"session": None} == {
+            "cause": "close",
+            "session": None,
+            "logins": ["digest:ann"],
+            "address": "127.0.0.1",
+        }
+        with connected(chrooted) as client:
+            for path in [client.create(f"/q/{number}", makepath=True) for number in range(5)]:
+                client.delete(path)
+        assert "\t/q\t-\t5 znodes below it, all there" in znoded.ok("history", "-r", "/q")
+        assert "no such znode" in znoded.fails("ls", "/p", "--at", "now")
+        znoded.ok("create", "--parents", "/p" * 40)
+        shown = znoded("history", "-r", "/p", terminal=True)
+        assert (shown.out.count("\n"), "there are earlier changes" in shown.err) == (41, True)
+        assert "the history reaches back to 20" in znoded.fails("ls", "/p", "--at", "2 days ago")
+        assert "in the future" in znoded.fails("ls", "/p", "--at", "2999-01-01")
+        assert znoded("ls", "/p", "--at", "soon").status == 2
+
+    def test_sasl(self, znoded):
+        znoded.ok("create", "/b", "x", "--acl", "sasl:bob:cdrwa")
+        assert znoded.ok("get", "/b", "--auth", "sasl:bob:secret") == "x"
+        assert "authentication failed" in znoded.fails("get", "/b", "--auth", "sasl:bob:wrong")
+
+    def test_a_refused_login_is_named_also_if_kazoo_has_closed_the_client_since(self, server):
+        connection = Connection(server.address, "sasl:bob:wrong")
+
+        def get_late():
+            with connection.open() as client:
+                wait_until(lambda: client.client_state == KeeperState.CLOSED)
+                connection.result(client.get_async("/"))
+
+        with pytest.raises(ClickException, match="authentication failed"):
+            get_late()
+
+    def test_an_ephemeral_lasts_until_its_session_is_expired(self, server, chrooted, client):
+        znoded = Znoded(chrooted, server.admin_port)
+        with znoded.process("create", "-e", "/e") as process:
+            assert process.stdout.readline() == "/e\n"
+            session = znoded.json("stat", "/e")["ephemeral_owner"]
+            assert znoded.json("sessions", session)[0]["ephemerals"] == [f"{client.chroot}/e"]
+            assert "credentials are required" in znoded.fails("expire-session", session)
+            znoded.ok("expire-session", session, "--data-dir", server.data_dir)
+            assert process.wait(60) == 1
+        assert client.exists("/e") is None
+
+    @pytest.mark.slow
+    def test_termination_a_closed_pipe_and_completion(self, znoded, client):
+        with znoded.process("create", "-e", "/e") as process:
+            process.stdout.readline()
+            words = {"_ZNODED_COMPLETE": "bash_complete", "COMP_WORDS": "znoded get /", "COMP_CWORD": "2"}
+            with znoded.process(**words) as completion:
+                assert completion.stdout.read() == "plain,/e\n"
+            process.send_signal(signal.SIGTERM)
+            assert process.wait(60) == 130
+        assert client.exists("/e") is None
+        client.create("/large", bytes(500_000))
+        with znoded.process("get", "/large") as process:
+            process.stdout.close()
+            assert process.stderr.read() == ""
+
+
+def test_a_standalone_server_has_a_status_and_refuses_a_drill(server):
+    znoded = Znoded(admin_port=server.admin_port)
+    assert znoded.ok("status").startswith("healthy: standalone server")
+    assert Znoded(server.address).json("status")["members"][0]["role"] == "standalone"
+    assert "no redundancy" in znoded.fails("drill", "--data-dir", server.data_dir)
+    assert "needs --probe" in znoded.fails("drill", "--interval", 5)
+
+
+def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
+    znoded, figures_of = Znoded(server.address), cluster_view.figures_of
+    assert znoded.json("status")["backpressure"] is False
+
+    def behind(*arguments):
+        figures, changed = figures_of(*arguments), {"backpressure": "1", "log_backlog_bytes": "100000000"}
+        assert changed.keys() <= figures.keys()
+        return figures | changed
+
+    monkeypatch.setattr(cluster_view, "figures_of", behind)
+    assert f"a checkpoint is behind at {server.address} (100.0 MB of 134.2 MB)" in znoded.ok("status")
+    assert znoded.json("status")["backpressure"] is True
+
+
+def test_status_shows_the_release_of_znoded(server):
+    assert f"\tznoded {__version__}\t" in Znoded(admin_port=server.admin_port).ok("status")
+    assert Znoded(server.address).json("status")["members"][0]["znoded_version"] == __version__
+
+
+def test_the_list_of_commands_has_whole_summaries():
+    assert "report the write gap and whether a session expired." in " ".join(Znoded().ok("--help").split())
+
+
+def test_the_system_subtree_is_left_alone(server):
+    znoded = Znoded(server.address)
+    assert "refusing" in znoded.fails("rm", "-r", "/zookeeper/")
+    assert "/zookeeper" not in znoded.ok("rm", "-rn", "/", "--everything")
+
+
+@pytest.mark.parametrize("arguments", [("ls", "--timeout"), ("drill", "--max-gap"), ("drill", "--probe", "--interval")])
+def test_nan_is_refused_as_a_time(server, arguments):
+    done = Znoded(server.address, server.admin_port)(*arguments, "nan")
+    assert done.status == 2
+    assert "'nan' is not a number" in done.err
+
+
+def test_a_server_that_is_down():
+    address = f"127.0.0.1:{free_port()}"
+    assert f"cannot connect to {address}: Connection refused" in Znoded(address).fails("ls")
+    assert Znoded(address)("status").status == 1
+    assert "does not answer: Connection refused" in Znoded(admin_port=free_port()).fails("status")
+    assert "expected HOST:PORT" in Znoded(f"{address}x").fails("ls")
+
+
+@pytest.mark.slow
+def test_watch_goes_on_after_a_restart(start_server):
+    server = start_server()
+    znoded = Znoded(server.address)
+    znoded.ok("create", "/w", "old")
+    with znoded.process("watch", "/w", "--count", 1) as process:
+        assert process.stdout.readline().endswith(" exists /w = old\n")
+        server.kill()
+        server.start()
+        znoded.ok("create", "/w/child")
+        assert process.stdout.readline().endswith(" created /w/child\n")
+        assert process.wait(60) == 0
+
+
+@pytest.mark.slow
+def test_mutual_tls(start_server, tmp_path):
+    files, port = make_certificates(tmp_path), free_port()
+    start_server(
+        f'[client.tls]\nlisten = ["tcp:{port}:interface=127.0.0.1"]\ncertificate = "{files.server_certificate}"\n'
+        f'private_key = "{files.server_key}"\nclient_ca = "{files.ca_certificate}"\n'
+    )
+    znoded = Znoded(f"127.0.0.1:{port}")
+    tls = "--tls-ca", files.ca_certificate, "--tls-cert", files.client_certificate, "--tls-key", files.client_key
+    assert znoded.ok("ls", *tls) == "zookeeper\n"
+    assert znoded.json("status", *tls)["healthy"]
+    assert "CERTIFICATE" in znoded.fails("ls", "--tls")
+    assert "cannot load" in znoded.fails("ls", "--tls-ca", tmp_path / "absent")
+
+
+@pytest.mark.slow
+def test_more_children_than_one_page(server):
+    znoded, count = Znoded(server.address, server.admin_port), 10_500
+    znodes = [{"path": f"/wide/{number}"} for number in range(count)]
+    znoded.ok("load", "/wide", stdin=dump(znodes, root="/wide"))
+    with connected(server.address) as client:
+        then = client.exists("/wide").pzxid
+    assert znoded.json("rm", "-r", "/wide") == {"deleted": count + 1}
+    assert len(znoded.json("ls", "/wide", "--at", then)) == count
+
+
+def dump(znodes, root="/a", encoding="utf-8"):
+    return json.dumps({"format": "znoded-dump", "version": 1, "root": root, "znodes": znodes}).encode(encoding)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_dump_is_read_in_any_order_and_encoding(encoding):
+    entries = parse_dump(dump([{"path": "/a/b", "value": "é"}, {"path": "/a"}], encoding=encoding))
+    assert [(each.path, each.value) for each in entries] == [("", b""), ("/b", "é".encode())]
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b"", "line 1"),
+        (b"[]", "not a dump"),
+        (dump([{"path": "/a"}])[:-2], "not valid JSON"),
+        (dump([{"path": "/ab"}]), "not below"),
+        (dump([{"path": "/a/../b"}]), "absolute path"),
+        (dump([{"path": "/a"}, {"path": "/a"}]), "twice"),
+        (dump([{"path": "/a", "value": 1}]), "in quotes"),
+        (dump([{"path": "/a", "data": ""}]), 'unknown key "data"'),
+        (dump([{"path": "/a", "value_base64": "?"}]), "not base64"),
+        (dump([{"path": "/a", "acl": ["digest:ann:x:r"]}]), "no password hash"),
+        (dump([{"path": "/a", "ephemeral": True}, {"path": "/a/b"}]), "child of an ephemeral"),
+    ],
+)
+def test_a_bad_dump_is_refused_with_its_cause(content, message):
+    with pytest.raises(BadDump, match=message):
+        parse_dump(content)

@@ -1,0 +1,81 @@
+"""Named checks: each blocks its step, and a waiver lets the step pass that check alone."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.admin.harness import SUPER, Admin
+from tests.jute.factory import i4
+from tests.migrate import zookeeper_files as files
+from tests.migrate.scripted import CLIENT_PORT, Migrating
+from znoded.jute.ops import Op
+from znoded.migrate.checks.named import Check
+from znoded.migrate.live.control import StepRefused
+from znoded.migrate.live.routes import Migration
+from znoded.tree.migration.state import Phase
+
+
+@pytest.fixture
+def cluster():
+    migrating = Migrating().snap()
+    migrating.inform(files.create(b"/a"))
+    return migrating
+
+
+def failed_checks(cluster, step):
+    """The names of the checks that refuse a step. It must have changed nothing."""
+    before = cluster.migration.phase, cluster.migration.generation
+    with pytest.raises(StepRefused) as refused:
+        cluster.step(step, cluster.answer)
+    assert (cluster.migration.phase, cluster.migration.generation) == before
+    return set(refused.value.failed_checks)
+
+
+def test_a_waiver_passes_one_check_and_no_other(cluster):
+    cluster.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
+    cluster.open.add(CLIENT_PORT)
+    assert failed_checks(cluster, cluster.control.cutover()) == {"sessions", "ports-closed"}
+    assert failed_checks(cluster, cluster.control.cutover(waive={Check.SESSIONS})) == {"ports-closed"}
+    cluster.open.remove(CLIENT_PORT)
+    told = cluster.step(cluster.control.cutover(waive={Check.SESSIONS}), cluster.answer)
+    assert (cluster.migration.phase, list(told["waived_checks"])) == (Phase.OWN, ["sessions"])
+
+
+def test_without_a_link_only_the_waiver_of_the_link_takes_over(cluster):
+    cluster.hang_up()
+    assert failed_checks(cluster, cluster.control.cutover(waive={Check.SESSIONS})) == {"link"}
+    cluster.step(cluster.control.cutover(waive={Check.LINK}))
+    assert cluster.migration.phase is Phase.OWN
+
+
+def test_a_waiver_does_not_skip_the_marker_of_another_cutover(cluster):
+    cluster.migration.is_holding = True
+    with pytest.raises(StepRefused, match="another cutover"):
+        cluster.step(cluster.control.cutover(waive={Check.SESSIONS}))
+
+
+@pytest.mark.parametrize("step", ["finish", "freeze"])
+def test_no_step_erases_the_alarm_unless_it_is_waived(cluster, step):
+    cluster.step(cluster.control.cutover(), cluster.answer)
+    cluster.inform(files.create(b"/stray"))
+    take = getattr(cluster.control, step)
+    assert failed_checks(cluster, take()) == {"stray-writes"}
+    assert "ALARM" in cluster.step(take(waive={Check.STRAY_WRITES}))["waived_checks"]["stray-writes"][0]
+
+
+def test_the_routes_take_waivers_and_name_the_checks(cluster):
+    admin = Admin(Migration(cluster.control), settle=lambda: (cluster.run(100), cluster.answer()))
+    cluster.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
+
+    def cutover(*names):
+        return admin.json("/migration/cutover", method="POST", body=json.dumps({"waive": names}).encode(), user=SUPER)
+
+    code, told = cutover("link")
+    assert (code, list(told["failed_checks"]), "\n  [sessions] 1 of 1" in told["error"]) == (409, ["sessions"], True)
+    for code, told in (cutover("sessions", "session"), admin.json("/migration/verify?waive=session")):
+        assert (code, "there is no check 'session'; the checks are link, " in told["error"]) == (400, True)
+    assert cutover(["sessions"])[0] == 400
+    told = admin.json("/migration?waive=sessions&waive=link")[1]
+    assert (told["step"], told["blockers"], list(told["waived_checks"])) == ("cutover", [], ["sessions"])

@@ -1,0 +1,156 @@
+"""What counts as closed at an old client address."""
+
+from __future__ import annotations
+
+import errno
+import re
+import socket
+from contextlib import suppress
+from functools import partial
+
+import pytest
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.error import ConnectError, ConnectionDone, ConnectionRefusedError
+from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactorClock
+from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.python.failure import Failure
+from twisted.test.iosim import FakeTransport, connectedServerAndClient
+
+from tests.net.tls.test_contexts import Authority, Files
+from tests.server.harness import Transport
+from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded.migrate.checks.probe import PROBE_S, Found, Prober
+from znoded.migrate.live import wiring
+from znoded.net.tls.contexts import ReloadingContext, TlsSettings
+from znoded.server.cluster_probe import THIS_CLUSTER, question_for
+from znoded.status.process import version_text
+from znoded.testing.certificates import make_certificates
+
+ZOOKEEPER = b"Zookeeper version: 3.8.4-9316c2a7, built on 2024-02-12 22:16 UTC\nZxid: 0x100000002\nMode: %s\n"
+FOLLOWER = ZOOKEEPER % b"follower"
+REFUSED, DROPPED, SILENT = ConnectionRefusedError(), "dropped", "silent"
+NO_IPV6 = ConnectError(errno.EADDRNOTAVAIL)
+
+
+def probed(method, *answers):
+    """At a name that has an IPv4 address with the first answer, and an IPv6 address with the second."""
+    clock, ips = Clock(), dict(zip(("192.0.2.1", "[2001:db8::1]"), answers, strict=False))
+
+    def connect(address, protocol):
+        answer = ips.get(address.rpartition(":")[0], answers and answers[0])
+        if isinstance(answer, Exception):
+            return fail(answer)
+        if answer is DROPPED:
+            return Deferred()
+        protocol.makeConnection(Transport())
+        if answer is not SILENT:
+            if answer:
+                protocol.dataReceived(answer)
+            protocol.connectionLost(Failure(ConnectionDone()))
+        return succeed(protocol)
+
+    prober = Prober(clock, connect, resolve=lambda _host: succeed(list(ips)))
+    result = Deferred.fromCoroutine(method(prober, "zk1:2181"))
+    clock.advance(PROBE_S)
+    assert not clock.getDelayedCalls()
+    return result.result
+
+
+@pytest.mark.parametrize(
+    ("answers", "found", "text"),
+    [
+        ([REFUSED], Found.CLOSED, ""),
+        ([THIS_CLUSTER], Found.CLOSED, ""),
+        ([REFUSED, NO_IPV6], Found.CLOSED, ""),
+        ([DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
+        ([REFUSED, DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
+        ([], Found.UNREACHABLE, "cannot be resolved"),
+        ([FOLLOWER], Found.ZOOKEEPER, "is open (ZooKeeper, follower)"),
+        ([THIS_CLUSTER, ZOOKEEPER % b"observer"], Found.ZOOKEEPER, "observer"),
+        ([b"srvr is not executed because it is not in the whitelist.\n"], Found.ZOOKEEPER, "is open"),
+        ([ZOOKEEPER % b"read-only"], Found.OTHER, "read-only"),
+        ([ZOOKEEPER % b"standalone"], Found.OTHER, "standalone"),
+        ([b"This ZooKeeper instance is not currently serving requests\n"], Found.OTHER, "without a quorum"),
+        ([f"Zookeeper version: {version_text()}\nMode: leader\n".encode()], Found.OTHER, "another znoded cluster"),
+        ([SILENT], Found.OTHER, "is open"),
+        ([b""], Found.OTHER, "is open"),
+    ],
+)
+def test_only_a_refusal_or_this_cluster_is_closed(answers, found, text):
+    finding = probed(Prober.look_at, *answers)
+    assert (finding.found, text in finding.text, bool(finding.text)) == (found, True, bool(text))
+
+
+class Socket(FakeTransport):
+    def __init__(self, protocol):
+        super().__init__(protocol, isServer=False)
+
+    def setTcpNoDelay(self, enabled):
+        pass
+
+
+class Answering(Protocol):
+    def dataReceived(self, data):
+        self.transport.write(FOLLOWER)
+        self.transport.loseConnection()
+
+
+@pytest.mark.parametrize(("wants_certificate", "text"), [(False, "ZooKeeper, follower"), (True, "TLS")])
+def test_a_port_that_drops_plain_text_is_asked_with_tls(tmp_path, wants_certificate, text):
+    made, clock = make_certificates(tmp_path), MemoryReactorClock()
+    trusted = str(made.ca_certificate) if wants_certificate else None
+    context = ReloadingContext(TlsSettings(str(made.server_certificate), str(made.server_key), trusted))
+    server = TLSMemoryBIOFactory(context, False, Factory.forProtocol(Answering), clock)
+
+    result = Deferred.fromCoroutine(Prober(clock, partial(wiring.connect, clock, None)).look_at("192.0.2.1:2281"))
+    for _, _, factory, _, _ in clock.tcpClients:  # the second is added when the first has ended
+        client = partial(factory.buildProtocol, None)
+        pump = connectedServerAndClient(partial(server.buildProtocol, None), client, clientTransportFactory=Socket)[2]
+        for _ in range(5):
+            clock.advance(0)
+            pump.flush()
+    assert result.result == (Found.ZOOKEEPER, f"is open ({text})", True)
+
+
+def test_cons_gives_the_address_of_each_session():
+    cons = (
+        b" /10.0.0.7:41000[1](queued=0,recved=9,sent=9,sid=0xb00003edb790000,lop=PING,est=1,to=30000)\n"
+        b" /[0:0:0:0:0:0:0:1]:41001[1](queued=0,recved=1,sent=1,sid=0xff00000000000001,lop=SESS)\n"
+        b" /10.0.0.9:41002[0](queued=0,recved=1,sent=0)\n\n"
+    )
+    assert probed(Prober.clients_at, cons) == {
+        0xB00003EDB790000: "10.0.0.7:41000",
+        1 - (1 << 56): "[0:0:0:0:0:0:0:1]:41001",
+    }
+    assert probed(Prober.clients_at, b"cons is not executed because it is not in the whitelist.\n") == {}
+
+
+def answer_at(port, question):
+    answer = b""
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection, suppress(ConnectionResetError):
+        connection.sendall(question)
+        while data := connection.recv(4096):
+            answer += data
+    return answer
+
+
+def test_every_port_of_a_member_a_worker_and_a_proxy_answers_for_its_own_cluster_alone(tmp_path):
+    files, authority, (secure, feed) = Files(tmp_path), Authority("ca"), (free_port(), free_port())
+    files.write_server(Authority("server", authority, "localhost"))
+    files.write(files.client_ca, authority.certificate_pem())
+    toml = f'[proxy]\nlisten = "tcp:{feed}:interface=127.0.0.1"\n[client]\nworkers = 1\n'
+    toml += f'[client.tls]\nlisten = ["tcp:{secure}:interface=127.0.0.1"]\n'
+    toml += "".join(f'{key} = "{getattr(files, key)}"\n' for key in ("certificate", "private_key", "client_ca"))
+    with ServerProcess(tmp_path, toml) as server, ProxyProcess(tmp_path / "proxy", [f"127.0.0.1:{feed}"]) as proxy:
+        cluster_id = wait_until(lambda: re.search(r"cluster ([0-9a-f]{32})", proxy.log_path.read_text()))[1]
+        own, other = question_for(cluster_id), question_for("another")
+        # The idle connection makes the parent pass the next one to the worker.
+        with socket.create_connection(("127.0.0.1", server.port)):
+            for port in (server.port, server.port, secure, secure, proxy.port):
+                assert answer_at(port, own) == THIS_CLUSTER
+        assert b"Mode: standalone" in answer_at(server.port, other)
+        assert b"cluster" not in answer_at(secure, other)

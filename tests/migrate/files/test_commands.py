@@ -1,0 +1,156 @@
+"""`znoded import`, `znoded export` and the import at the first start, with real servers and Kazoo."""
+
+from contextlib import contextmanager
+
+import pytest
+from kazoo.client import KazooClient
+
+from tests.migrate import zookeeper_files as files
+from tests.migrate.files.test_data_dir import load, newest, offsets, overwrite
+from tests.support.cluster_processes import CellProcesses
+from tests.support.server_process import ServerProcess
+from tests.tenants.harness import TenantHouse
+from znoded.command import main
+from znoded.migrate.files.convert import to_snapshot
+from znoded.migrate.files.exporter import export_report, write_export
+
+
+@contextmanager
+def connected(address, session=None):
+    client_id = session and (session["id"], bytes.fromhex(session["password"]))
+    client = KazooClient(address, timeout=30, client_id=client_id)
+    client.start(timeout=60)
+    try:
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
+def contents(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+def assert_serves(address, truth):
+    """An old session goes on with its ephemerals, and new zxids are above all that its client can have seen."""
+    session = next(each for each in truth["sessions"] if each["ephemerals"])
+    with connected(address, session) as client:
+        assert client.client_id[0] == session["id"]
+        for path in session["ephemerals"]:
+            assert list(client.exists(path)) == truth["nodes"][path]["stat"]
+        assert client.set("/", b"new").mzxid > truth["last_zxid_seen"]
+
+
+def test_an_import_is_served_and_can_be_exported_again(tmp_path, capsys):
+    data, logs, truth = files.unpack("3.9.5-snappy-fuzzy", tmp_path / "old")
+    before = contents(tmp_path / "old")
+    server = ServerProcess(tmp_path)
+    assert main(["import", str(data), "--log-dir", str(logs), "--data-dir", str(server.data_dir)]) == 0
+    assert "matches ZooKeeper's" in capsys.readouterr().out
+    assert contents(tmp_path / "old") == before
+    export = ["export", str(tmp_path / "back"), "--data-dir", str(server.data_dir)]
+    with server:
+        assert_serves(server.address, truth)
+        with connected(server.address) as client:
+            client.create("/lock", ephemeral=True)
+            lost, token = client.client_id[0], client.exists("/lock").czxid
+            assert main(export) == 1
+            assert "nothing was exported" in capsys.readouterr().err
+            assert not (tmp_path / "back").exists()
+            server.kill()
+    assert main(export) == 0
+    printed = capsys.readouterr().out
+    assert "1 sessions will not survive" in printed
+    assert f"{lost:#x}: 1 ephemeral znodes, such as '/lock'" in printed
+    assert "extendedTypesEnabled=true" in printed
+    state = load(tmp_path / "back").state
+    assert b"/lock" in state.nodes
+    assert state.zxid > token
+    assert main(export) == 1
+    assert "is not an empty directory" in capsys.readouterr().err
+
+
+def test_export_and_import_say_that_tenant_policies_are_not_enforced(tmp_path, capsys):
+    house = TenantHouse()
+    assert "tenants" not in "".join(export_report(house.member.tree))
+    house.policy(roles={"reader": []})
+    tree = house.member.tree
+    assert "ZooKeeper ignores the policies of 1 tenants" in "".join(export_report(tree))
+    write_export(str(tmp_path / "out"), 1 << 32, to_snapshot(tree, 1 << 32))
+    assert main(["import", str(tmp_path / "out"), "--dry-run", "--snapshot-only"]) == 0
+    assert "1 tenant policies in /zookeeper/tenants are NOT in force" in capsys.readouterr().out
+
+
+def test_a_dry_run_reports_what_would_not_work_and_writes_nothing(tmp_path, capsys):
+    data, _, _ = files.unpack("3.9.5-plain", tmp_path / "old")
+    (tmp_path / "small.toml").write_text("[limits]\nframe_bytes = 2048\n[tree]\nttl_nodes = false\n")
+    options = ["--dry-run", "--data-dir", str(tmp_path / "new"), "--config", str(tmp_path / "small.toml")]
+    assert main(["import", str(data), *options]) == 0
+    printed = capsys.readouterr().out
+    assert all(key in printed for key in ("auth.sasl_users", "limits.frame_bytes", "tree.ttl_nodes"))
+    assert not (tmp_path / "new").exists()
+
+
+def test_a_refused_import_leaves_nothing(tmp_path, capsys):
+    data, logs, _ = files.unpack("3.9.5-plain", tmp_path / "old")
+    assert main(["import", str(data), "--data-dir", str(data / "new")]) == 1
+    assert "is inside ZooKeeper's directory" in capsys.readouterr().err
+    log = newest(logs, "log")
+    overwrite(log, offsets(log)[-9] - 1, b"\0")
+    assert main(["import", str(data), "--data-dir", str(tmp_path / "new")]) == 1
+    assert f"{log} is corrupt at offset" in capsys.readouterr().err
+    assert not (tmp_path / "new").exists()
+
+
+@pytest.mark.slow
+def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_since(tmp_path):
+    data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)
+    server = ServerProcess(tmp_path, f'[log]\ndir = "{logs}"\n')
+    assert server.data_dir == data
+    with server:
+        assert_serves(server.address, truth)
+    with server, connected(server.address) as client:
+        assert client.get("/")[0] == b"new"
+    zxid = truth["last_zxid"] + 1
+    (logs / "version-2" / f"log.{zxid:x}").write_bytes(files.log([files.txn(zxid, *files.create(b"/late"))]))
+    with pytest.raises(RuntimeError, match="ZooKeeper wrote to .* after the import"):
+        server.start()
+    assert "Traceback" not in server.log_path.read_text()
+    for directory in (data, logs):
+        (directory / "version-2").rename(directory / "moved")
+    with server, connected(server.address) as client:
+        assert client.exists("/late") is None
+
+
+@pytest.mark.slow
+def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_server):
+    files.unpack("3.9.5-plain", tmp_path / "old")
+    server = ServerProcess(tmp_path / "old", port=start_server().port)
+    server.launch()
+    with pytest.raises(RuntimeError, match="if ZooKeeper still runs"):
+        server.wait_until_it_serves()
+    assert not (server.data_dir / "meta").exists()
+
+
+@pytest.mark.slow
+def test_the_most_advanced_server_of_an_ensemble_seeds_the_cluster(tmp_path):
+    cell = CellProcesses(tmp_path, lambda _number: "")
+    for number in (1, 2, 3):
+        _, logs, truth = files.unpack("3.9.5-plain", cell[number - 1].data_dir.parent)
+        if number != 3:
+            log = newest(logs, "log")
+            log.write_bytes(log.read_bytes()[: offsets(log)[-10 * number]])
+    with cell:
+        assert_serves(cell[0].address, truth)
+        with connected(cell[1].address) as client:
+            last = max(truth["nodes"], key=lambda path: truth["nodes"][path]["stat"][1] * (path != "/"))
+            assert client.exists(last).mzxid == truth["nodes"][last]["stat"][1]
+
+
+def test_an_export_says_when_zookeeper_needs_its_extended_types_off(tmp_path, capsys):
+    data, logs, _ = files.unpack("3.4.6-ensemble", tmp_path / "old")
+    assert main(["import", str(data), "--log-dir", str(logs), "--data-dir", str(tmp_path / "new")]) == 0
+    assert main(["export", str(tmp_path / "back"), "--data-dir", str(tmp_path / "new")]) == 0
+    printed = capsys.readouterr().out
+    assert "all sessions will survive" in printed
+    assert "a session of server 255 owns ephemeral znodes" in printed

@@ -1,0 +1,233 @@
+"""Tenants' rates, watch quotas, metrics and the scanner's log, on the wire and in the native API."""
+
+from __future__ import annotations
+
+import pytest
+from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client.parser import text_string_to_metric_families
+from twisted.logger import capturedLogs, formatEvent
+
+from tests.api.harness import b64
+from tests.jute.factory import i4, i8, multi, request, string, strings
+from tests.server.harness import create, exists, get_data, ping, set_data
+from tests.support.server_process import ROOT
+from tests.tenants.harness import POLICIES, TenantHouse
+from tests.tree.test_tenant_policy import PEM
+from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op
+from znoded.status.prometheus import MetricCollector
+from znoded.tenants import metrics as tenant_metrics
+from znoded.tenants.tenancy import TICK_S
+from znoded.zab_raft.peers.wire import FrameKind
+
+PONG, FULL = (-2, 0), ErrorCode.QUOTA_EXCEEDED
+
+
+def house_with(**policy):
+    house = TenantHouse()
+    house.write(create(1, b"/t"), create(1, b"/t/n"), create(1, b"/other"))
+    house.policy(**policy)
+    return house
+
+
+def run(time_s, *houses):
+    for _ in range(round(time_s / TICK_S)):
+        for house in houses:
+            house.pass_time(TICK_S)
+
+
+def cluster_of(count, **policy):
+    """Members with the same policy that exchange reports, and nothing else."""
+    houses = [house_with(**policy) for _ in range(count)]
+    for number, house in enumerate(houses):
+        house.replica.standalone = False
+        others = [other.member for other in houses if other is not house]
+        house.replica.tell_members = lambda report, number=number, others=others: [
+            member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
+        ]
+    return houses
+
+
+@pytest.mark.parametrize(("key", "make"), [("writes_per_second", set_data), ("reads_per_second", get_data)])
+@pytest.mark.parametrize("rate", [10, 400])
+def test_requests_over_the_rate_are_delayed_and_keep_their_order(key, make, rate):
+    house = house_with(**{key: rate})
+    client, neighbour = house.client(), house.client()
+    client.send(*(make(xid, b"/t/n") for xid in range(rate * 3)))
+    neighbour.send(make(1, b"/other"))
+    house.settle()
+    assert neighbour.replies() == [(1, 0)]
+    replies = client.replies()
+    assert len(replies) == rate / 2
+    run(2, house)
+    replies += client.replies()
+    assert len(replies) == pytest.approx(rate * 2.5, rel=0.05)
+    run(1, house)
+    assert replies + client.replies() == [(xid, 0) for xid in range(rate * 3)]
+
+
+def test_members_share_one_rate_and_a_light_client_gets_its_turn():
+    houses = cluster_of(3, writes_per_second=50)
+    floods = [house.client() for house in houses[:2] for _ in range(5)]
+    for client in floods:
+        client.send(*[set_data(1, b"/t")] * 500)
+    run(1, *houses)
+    light = houses[2].client()
+    light.send(set_data(1, b"/t"))
+    for client in floods:
+        client.replies()
+    run(4, *houses)
+    counts = [len(client.replies()) for client in floods]
+    assert sum(counts) == pytest.approx(200, rel=0.1)
+    assert min(counts) > 10
+    assert light.replies() == [(1, 0)]
+
+
+def test_pings_overtake_delayed_requests_however_they_arrive():
+    house = house_with(writes_per_second=0.1)
+    client = house.client()
+    decoy = set_data(3, b"/t", ping() * 2)
+    client.send(set_data(1, b"/t"), set_data(2, b"/t"), ping(), decoy[:30])
+    run(TICK_S * 2, house)
+    assert sorted(client.replies()) == [PONG, (1, 0)]
+    for part in (decoy[30:] + ping()[:5], ping()[5:] + get_data(4, b"/other")):
+        client.send(part)
+        run(TICK_S, house)
+    assert client.replies() == [PONG]
+    house.policy()
+    run(TICK_S * 2, house)
+    assert client.replies() == [(2, 0), (3, 0), (4, 0)]
+    assert ping() * 2 in house.member.tree.nodes[b"/t"]
+
+
+def test_a_full_queue_is_not_read_and_its_session_stays_alive():
+    house = house_with(writes_per_second=0.01)
+    client = house.client(timeout_ms=4000)
+    for _ in range(5):
+        client.send(set_data(1, b"/t", bytes(400_000)))
+    client.connection.go_on()
+    assert client.transport.producerState == "paused"
+    house.pass_time(20, 0.25)
+    assert client.session_id in house.member.tree.sessions
+    assert client.replies().count(PONG) >= 20
+
+
+def test_a_silent_client_with_a_delayed_request_expires():
+    house = house_with(writes_per_second=0.01)
+    client = house.client(timeout_ms=4000)
+    client.send(set_data(1, b"/t"), set_data(2, b"/t"))
+    house.pass_time(20, 0.25)
+    assert client.session_id not in house.member.tree.sessions
+
+
+def test_each_operation_of_a_multi_counts():
+    house = house_with(writes_per_second=10, reads_per_second=10)
+    for op, inner in ((Op.MULTI, set_data(1, b"/t")), (Op.MULTI_READ, get_data(1, b"/t"))):
+        client = house.client()
+        client.send(*[request(1, op, multi(*[(int.from_bytes(inner[8:12]), inner[12:])] * 10))] * 5)
+        run(2, house)
+        assert len(client.replies()) == 3
+
+
+def test_a_stranger_uses_up_neither_the_rate_nor_the_watches():
+    house = house_with(writes_per_second=2, max_watches=1, roles={"reader": []})
+    stranger = house.client()
+    stranger.send(*[set_data(1, b"/t")] * 20, request(2, Op.SET_WATCHES, i8(99), strings(b"/t"), strings(), strings()))
+    house.settle()
+    assert len(stranger.replies()) == 21
+    house.write(set_data(1, b"/t"), exists(2, b"/t", watch=True))
+
+
+def test_the_api_answers_429_and_shares_the_rate_with_the_wire():
+    house = house_with(writes_per_second=4, reads_per_second=1)
+    lock = {"lock": "/t", "session": house.session()}
+    token = house.done("lock/acquire", lock)["token"]
+    house.write(set_data(1, b"/t"))
+    client = house.dial()
+    client.send("txn", {"then": [{"op": "put", "key": "/t/a", "value": ""}]})
+    assert b"retry-after: 1\r\n" in client.transport.value().lower()
+    status, answer = client.answer()
+    assert (status, answer["error"]["code"], answer["error"]["retry_after_ms"]) == (429, "rate_limited", 250)
+    assert house.done("lock/release", {**lock, "token": token})["released"]
+    house.done("get", {"key": "/t"})
+    assert house.refused("range", {"prefix": "/t"}) == "rate_limited"
+    run(1, house)
+    house.put("/t/a")
+
+
+def test_a_sequential_create_beside_a_forbidden_prefix_counts():
+    house = house_with(writes_per_second=2, prefixes={"/t/n": {"roles": {"reader": []}}})
+    client = house.client()
+    client.send(*[create(1, b"/t/n", flags=2)] * 20)
+    run(2, house)
+    assert 1 <= len(client.replies()) <= 5
+    sequential = {"op": "create", "key": "/t/n", "value": "", "sequential": True}
+    assert house.refused("txn", {"then": [sequential]}) == "rate_limited"
+
+
+def test_a_range_of_the_root_counts_for_the_tenants_that_it_returns():
+    house = house_with(reads_per_second=1)
+    assert "/t/n" in [item["key"] for item in house.done("range", {"prefix": "/"})["items"]]
+    assert house.refused("range", {"prefix": "/", "after": "/other"}) == "rate_limited"
+    house.done("range", {"prefix": "/", "limit": 2})
+
+
+def test_a_write_to_one_tenant_does_not_make_the_reads_of_another_free():
+    house = house_with(reads_per_second=1)
+    house.policy(b"other", writes_per_second=1000)
+    ops = {"then": [{"op": "put", "key": "/other", "value": ""}, {"op": "get", "key": "/t/n"}]}
+    house.done("txn", ops)
+    assert house.refused("txn", ops) == "rate_limited"
+
+
+def test_watches_and_streams_of_all_members_count_together():
+    first, second = cluster_of(2, max_watches=3)
+    client, stream = first.client(), first.dial()
+    stream.send("watch?prefix=/t")
+    client.send(exists(1, b"/t", True), exists(2, b"/t", True), request(3, Op.ADD_WATCH, string(b"/t/a"), i4(1)))
+    client.send(exists(4, b"/t/b", True), exists(5, b"/other", True))
+    assert client.replies() == [(1, 0), (2, 0), (3, 0), (4, FULL), (5, 0)]
+    assert first.refused("watch?key=/t") == "quota_exceeded"
+    run(1.2, first, second)
+    other = second.client()
+    other.send(exists(1, b"/t", True), request(2, Op.SET_WATCHES, i8(99), strings(), strings(b"/t/a"), strings()))
+    assert other.replies() == [(1, FULL), (2, 0)]
+    stream.drop()
+    client.drop()
+    run(1.2, first, second)
+    other.send(exists(3, b"/t", True))
+    assert other.replies() == [(3, 0)]
+
+
+@pytest.mark.parametrize(("mode", "outcome"), [("warn", "allowed"), ("refuse", "refused")])
+def test_the_scanner_names_the_path_and_the_kind_and_never_the_value(mode, outcome):
+    house = house_with(secrets=mode)
+    with capturedLogs() as events:
+        status, answer = house.ask("txn", {"then": [{"op": "put", "key": "/t/{k}", "value": b64(PEM % b"")}]})
+    lines = [formatEvent(event) for event in events]
+    assert lines == [f"secret scanner: private key in a value for /t/{{k}}; the write was {outcome}"]
+    assert "MIIE" not in repr(events)
+    assert status == 200 if mode == "warn" else "(private key)" in answer["error"]["message"]
+
+
+def test_the_api_says_what_is_wrong_with_a_policy():
+    op = {"op": "put", "key": POLICIES.decode() + "/t", "value": b64(b'{"max_nodes": 1}')}
+    _, answer = TenantHouse().ask("txn", {"then": [op]}, user="super:pw")
+    assert "unknown key 'max_nodes'" in answer["error"]["message"]
+
+
+def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
+    monkeypatch.setattr(tenant_metrics, "TENANTS_EXPORTED", 1)
+    house, name = house_with(), 'a"} 1 \\ é'
+    house.policy(name.encode(), writes_per_second=1)
+    house.root.send(create(1, f"/{name}".encode()), set_data(2, f"/{name}".encode()))
+    registry = CollectorRegistry()
+    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(house.member.tree, house.member.tenancy)))
+    samples = [
+        each for family in text_string_to_metric_families(generate_latest(registry).decode()) for each in family.samples
+    ]
+    assert {sample.labels.get("tenant") for sample in samples} == {None, name}
+    values = {(sample.name, sample.labels.get("kind")): sample.value for sample in samples}
+    assert (values["znoded_tenants", None], values["znoded_tenant_throttled_total", "write"]) == (2, 1)
+    page = (ROOT / "docs/metrics.md").read_text()
+    assert [sample.name for sample in samples if f"`{sample.name}`" not in page] == []
