@@ -3,7 +3,7 @@
 VENV := .venv
 BIN := $(VENV)/bin
 # The system's Python, if it is new enough: distributions build theirs with profile-guided optimisation, version managers
-# mostly do not, and then it serves a third fewer requests (docs/performance.md).
+# mostly do not, and then it serves a third fewer requests (docs/reference/performance.md).
 IS_USABLE := import ensurepip, sys; sys.exit(sys.version_info < (3, 11))
 PYTHON ?= $(shell /usr/bin/python3 -c '$(IS_USABLE)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
 # Where `make interop` installs programs that Debian does not have.
@@ -114,7 +114,7 @@ control-plane:
 kubernetes: $(VENV)/installed-test helm control-plane ## the Helm chart under Kubernetes' own controllers; ARGS=--short runs one case
 	$(BIN)/python -m tests.kubernetes $(ARGS)
 
-containers: $(VENV)/installed-test ## as root: the image, the compose file's commands and the systemd unit; see docs/deployment.md
+containers: $(VENV)/installed-test ## as root: the image, the compose file's commands and the systemd unit; see docs/operate/systemd.md
 	$(BIN)/python -m tests.container.base
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 
@@ -160,7 +160,7 @@ consumers: $(VENV)/installed-test ## SolrCloud, ClickHouse, Spark, Zuul and tooz
 model: ## check the model of who may vote; needs spin and gcc
 	$(PYTHON) -m tests.model
 
-bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/performance.md
+bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/reference/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench --traffic
 	$(BIN)/python -m bench.scale

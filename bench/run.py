@@ -7,7 +7,7 @@
     python -m bench --memory     memory: a million znodes, a restart, pauses beside checkpoints, idle sessions
 
 Both servers run on this machine and on one disk, and only one is under load at a time. Rounds that do not count
-come first, so that a Java virtual machine has compiled its code. docs/performance.md describes the method.
+come first, so that a Java virtual machine has compiled its code. docs/reference/performance.md describes the method.
 """
 
 from __future__ import annotations
@@ -374,7 +374,7 @@ def run_workload(
 
 
 def speed_table(measured: Sequence[dict[str, Any]]) -> str:
-    """Medians over the rounds, in the form of docs/performance.md. A column that is empty is left out.
+    """Medians over the rounds, in the form of docs/reference/performance.md. A column that is empty is left out.
 
     The ratio is of znoded's rate to ZooKeeper's, and the range is of the rounds' ratios.
     """

@@ -1,4 +1,4 @@
-# A cluster of three on one machine (docs/containers.md). From the root of the repository:
+# A cluster of three on one machine (docs/operate/containers.md). From the root of the repository:
 #   docker compose -f conf/compose.yaml up --build --wait
 # Clients connect to localhost:2181,localhost:2182,localhost:2183, and the web page is at http://localhost:8081.
 

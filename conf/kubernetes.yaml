@@ -1,4 +1,4 @@
-# A cluster of three as a StatefulSet, kept for those who run it. For a new cluster use the Helm chart: docs/kubernetes.md.
+# A cluster of three as a StatefulSet, kept for those who run it. For a new cluster use the Helm chart: docs/operate/kubernetes.md.
 # Clients connect to znoded:2181.
 #   kubectl create secret generic znoded --from-literal=cell.secret="$(openssl rand -hex 32)"
 #   kubectl apply -f conf/kubernetes.yaml

@@ -12,7 +12,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook_url: docs/runbooks.md#member-down
+          runbook_url: docs/reference/runbooks.md#member-down
       # Service discovery drops a target that is gone, so it has no `up` that could be 0.
       - alert: ZnodedMemberNotScraped
         expr: count by (job) (up{job=~"znoded.*", role!="proxy"}) < max by (job) (znoded_quorum_size)
@@ -21,7 +21,7 @@ groups:
           severity: warning
         annotations:
           summary: "The job {{ $labels.job }} scrapes fewer members than the cluster has voters"
-          runbook_url: docs/runbooks.md#metrics-missing
+          runbook_url: docs/reference/runbooks.md#metrics-missing
       # A target that is no znoded, a job that has lost all its members or all its proxies, or no job at all.
       - alert: ZnodedMetricsMissing
         expr: >-
@@ -33,7 +33,7 @@ groups:
           severity: warning
         annotations:
           summary: "No znoded metrics from {{ or $labels.instance $labels.job \"any job\" }}, so no other alert can fire"
-          runbook_url: docs/runbooks.md#metrics-missing
+          runbook_url: docs/reference/runbooks.md#metrics-missing
       - alert: ZnodedNoQuorum
         expr: znoded_serving == 0
         for: 1m
@@ -41,14 +41,14 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has no leader and does not serve"
-          runbook_url: docs/runbooks.md#no-quorum
+          runbook_url: docs/reference/runbooks.md#no-quorum
       - alert: ZnodedDiskFull
         expr: znoded_writes_accepted == 0
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is full"
-          runbook_url: docs/runbooks.md#disk-full
+          runbook_url: docs/reference/runbooks.md#disk-full
       # The alarm is replicated, so every member and proxy has it. It stays until `znoded alarms clear`.
       - alert: ZnodedStateDiverged
         expr: max by (job, cell) (znoded_divergence_alarms) > 0
@@ -56,14 +56,14 @@ groups:
           severity: critical
         annotations:
           summary: "A member or proxy{{ with $labels.cell }} of cell {{ . }}{{ end }} was found with a different tree"
-          runbook_url: docs/runbooks.md#state-diverged
+          runbook_url: docs/reference/runbooks.md#state-diverged
       - alert: ZnodedFrequentLeaderChanges
         expr: max by (job) (round(increase(znoded_leader_changes_total[1h]))) > 3
         labels:
           severity: warning
         annotations:
           summary: "{{ $value }} leader changes in the last hour"
-          runbook_url: docs/runbooks.md#frequent-leader-changes
+          runbook_url: docs/reference/runbooks.md#frequent-leader-changes
       - alert: ZnodedSlowCommits
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(znoded_commit_duration_seconds_bucket[5m]))) > 0.025
         for: 5m
@@ -71,7 +71,7 @@ groups:
           severity: warning
         annotations:
           summary: "Commit latency p99 at {{ $labels.instance }} is above 25 ms"
-          runbook_url: docs/runbooks.md#slow-commits
+          runbook_url: docs/reference/runbooks.md#slow-commits
       # It goes off and on while checkpoints are slow, so this asks for more than half of the time.
       - alert: ZnodedBackpressure
         expr: max by (job) (avg_over_time(znoded_backpressure[5m])) > 0.5
@@ -80,7 +80,7 @@ groups:
           severity: warning
         annotations:
           summary: "Writes are slowed down or stopped because a checkpoint is behind"
-          runbook_url: docs/runbooks.md#backpressure
+          runbook_url: docs/reference/runbooks.md#backpressure
       - alert: ZnodedFollowerLag
         expr: znoded_follower_lag_entries > 1000
         for: 1m
@@ -88,7 +88,7 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.follower }} is more than 1,000 entries behind"
-          runbook_url: docs/runbooks.md#follower-lag
+          runbook_url: docs/reference/runbooks.md#follower-lag
       # The baseline is the six hours before. It may be 0, so fewer than five expirations never count.
       - alert: ZnodedSessionExpirations
         expr: >-
@@ -99,7 +99,7 @@ groups:
           severity: warning
         annotations:
           summary: "Sessions expire at more than 5 times the usual rate"
-          runbook_url: docs/runbooks.md#session-expirations
+          runbook_url: docs/reference/runbooks.md#session-expirations
       - alert: ZnodedSlowWatches
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(znoded_watch_delivery_delay_seconds_bucket[5m]))) > 1
         for: 5m
@@ -107,7 +107,7 @@ groups:
           severity: warning
         annotations:
           summary: "Watch delivery p99 at {{ $labels.instance }} is above 1 s"
-          runbook_url: docs/runbooks.md#slow-watches
+          runbook_url: docs/reference/runbooks.md#slow-watches
       - alert: ZnodedKeyspaceFilling
         expr: max by (job) (znoded_keyspace_bytes / (znoded_keyspace_limit_bytes > 0)) > 0.7
         for: 5m
@@ -115,7 +115,7 @@ groups:
           severity: warning
         annotations:
           summary: "The tree takes {{ $value | humanizePercentage }} of limits.keyspace_bytes"
-          runbook_url: docs/runbooks.md#keyspace-filling
+          runbook_url: docs/reference/runbooks.md#keyspace-filling
       # Each server's own memory, and the cluster's limit, which stays while the voter that sets it is down.
       - alert: ZnodedMemoryFilling
         expr: >-
@@ -126,7 +126,7 @@ groups:
           severity: warning
         annotations:
           summary: "The tree takes {{ $value | humanizePercentage }} of the memory that {{ or $labels.instance \"the smallest voter\" }} has for it"
-          runbook_url: docs/runbooks.md#memory-filling
+          runbook_url: docs/reference/runbooks.md#memory-filling
       - alert: ZnodedQuotaExceeded
         expr: max by (job) (znoded_quotas_exceeded{role!="proxy"}) > 0
         for: 5m
@@ -134,14 +134,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} quotas are exceeded; the log names them"
-          runbook_url: docs/runbooks.md#quota-exceeded
+          runbook_url: docs/reference/runbooks.md#quota-exceeded
       - alert: ZnodedSequenceCounter
         expr: max by (job) (znoded_sequence_number_max) >= 0.75 * 2 ^ 31
         labels:
           severity: warning
         annotations:
           summary: "A sequence counter is about to wrap, or has; the log names the znode"
-          runbook_url: docs/runbooks.md#sequence-counter
+          runbook_url: docs/reference/runbooks.md#sequence-counter
       - alert: ZnodedReactorStalls
         expr: rate(znoded_reactor_delay_seconds_sum[5m]) > 0.25
         for: 5m
@@ -149,7 +149,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is stalled for more than a quarter of the time"
-          runbook_url: docs/runbooks.md#reactor-stalls
+          runbook_url: docs/reference/runbooks.md#reactor-stalls
       - alert: ZnodedConnectionsRefused
         expr: rate(znoded_connection_rejected_total[5m]) > 0
         for: 10m
@@ -157,7 +157,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing connections at a limit"
-          runbook_url: docs/runbooks.md#connections-refused
+          runbook_url: docs/reference/runbooks.md#connections-refused
       # Counting needs a descriptor, so the count is absent when none is left.
       - alert: ZnodedFileDescriptors
         expr: >-
@@ -168,14 +168,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors"
-          runbook_url: docs/runbooks.md#file-descriptors
+          runbook_url: docs/reference/runbooks.md#file-descriptors
       - alert: ZnodedCertificateExpiry
         expr: znoded_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.file }} at {{ $labels.instance }} expires within 14 days"
-          runbook_url: docs/runbooks.md#certificate-expiry
+          runbook_url: docs/reference/runbooks.md#certificate-expiry
       # A restarted member has forgotten its last backup, so this looks back. A schedule may have a longer interval.
       - alert: ZnodedBackupTooOld
         expr: >-
@@ -186,7 +186,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup is more than 26 hours old"
-          runbook_url: docs/runbooks.md#backup-too-old
+          runbook_url: docs/reference/runbooks.md#backup-too-old
       - alert: ZnodedBackupsFailing
         expr: >-
           sum by (job) (increase(znoded_backup_failures_total[30m])) >= 3
@@ -196,7 +196,7 @@ groups:
           severity: warning
         annotations:
           summary: "Backups keep failing, or none has succeeded yet"
-          runbook_url: docs/runbooks.md#backup-too-old
+          runbook_url: docs/reference/runbooks.md#backup-too-old
       # Also an upload that hangs, which never counts as a failure.
       - alert: ZnodedNoBackup
         expr: max by (job) (znoded_backup_interval_seconds) > 0 unless max by (job) (znoded_last_backup_timestamp_seconds)
@@ -205,7 +205,7 @@ groups:
           severity: warning
         annotations:
           summary: "Backups are scheduled, and there is none"
-          runbook_url: docs/runbooks.md#backup-too-old
+          runbook_url: docs/reference/runbooks.md#backup-too-old
       - alert: ZnodedProxyDown
         expr: up{job=~"znoded.*", role="proxy"} == 0
         for: 1m
@@ -213,7 +213,7 @@ groups:
           severity: warning
         annotations:
           summary: "Proxy {{ $labels.instance }} does not answer"
-          runbook_url: docs/runbooks.md#proxy-down
+          runbook_url: docs/reference/runbooks.md#proxy-down
       - alert: ZnodedProxyNotServing
         expr: znoded_proxy_serving == 0
         for: 2m
@@ -221,7 +221,7 @@ groups:
           severity: warning
         annotations:
           summary: "Proxy {{ $labels.instance }} does not serve clients{{ with $labels.cell }} of cell {{ . }}{{ end }}"
-          runbook_url: docs/runbooks.md#proxy-not-serving
+          runbook_url: docs/reference/runbooks.md#proxy-not-serving
       - alert: ZnodedNoProxyServing
         expr: max by (job, cell) (znoded_proxy_serving) == 0 or max by (job) (up{job=~"znoded.*", role="proxy"}) == 0
         for: 1m
@@ -229,7 +229,7 @@ groups:
           severity: critical
         annotations:
           summary: "No proxy serves clients{{ with $labels.cell }} of cell {{ . }}{{ end }}"
-          runbook_url: docs/runbooks.md#proxy-not-serving
+          runbook_url: docs/reference/runbooks.md#proxy-not-serving
       - alert: ZnodedProxyLag
         expr: znoded_proxy_lag_seconds > 1
         for: 2m
@@ -237,14 +237,14 @@ groups:
           severity: warning
         annotations:
           summary: "Proxy {{ $labels.instance }} is more than 1 s behind its upstream"
-          runbook_url: docs/runbooks.md#proxy-lag
+          runbook_url: docs/reference/runbooks.md#proxy-lag
       - alert: ZnodedSlowProxiesDropped
         expr: round(increase(znoded_feed_slow_drops_total[15m])) > 2
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps dropping proxies that do not keep up"
-          runbook_url: docs/runbooks.md#proxy-lag
+          runbook_url: docs/reference/runbooks.md#proxy-lag
       # The phase and the link are replicated. Most members decide, since one that is cut off has an old state.
       - alert: ZnodedMigrationLinkDown
         expr: avg by (job) (znoded_migration_link_up and on (job, instance) znoded_migration_phase{phase="following"} == 1) <= 0.5
@@ -253,14 +253,14 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster has no link to ZooKeeper's leader and serves no client"
-          runbook_url: docs/runbooks.md#migration-link-down
+          runbook_url: docs/reference/runbooks.md#migration-link-down
       - alert: ZnodedMigrationLinkUnstable
         expr: sum by (job) (round(increase(znoded_migration_links_total[15m]))) > 5
         labels:
           severity: warning
         annotations:
           summary: "{{ $value }} new links to ZooKeeper in 15 minutes"
-          runbook_url: docs/runbooks.md#migration-link-down
+          runbook_url: docs/reference/runbooks.md#migration-link-down
       - alert: ZnodedMigrationLag
         expr: max by (job) (znoded_migration_lag_txns) > 1000
         for: 1m
@@ -268,7 +268,7 @@ groups:
           severity: warning
         annotations:
           summary: "The cluster is more than 1,000 txns behind ZooKeeper"
-          runbook_url: docs/runbooks.md#migration-lag
+          runbook_url: docs/reference/runbooks.md#migration-lag
       - alert: ZnodedMigrationFrozen
         expr: avg by (job) (znoded_migration_phase{phase="frozen"}) >= 0.5
         for: 1m
@@ -276,25 +276,25 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster is frozen for an export and takes no writes"
-          runbook_url: docs/runbooks.md#migration-frozen
+          runbook_url: docs/reference/runbooks.md#migration-frozen
       - alert: ZnodedMigrationDiverged
         expr: max by (job) (znoded_migration_phase{phase="diverged"}) == 1
         labels:
           severity: critical
         annotations:
           summary: "ZooKeeper's history is not the cluster's, and the cluster serves no client"
-          runbook_url: docs/runbooks.md#migration-diverged
+          runbook_url: docs/reference/runbooks.md#migration-diverged
       - alert: ZnodedMigrationStrayWrites
         expr: max by (job) (znoded_migration_stray_writes) > 0
         labels:
           severity: critical
         annotations:
           summary: "ZooKeeper took {{ $value }} writes after the cutover, which the cluster does not have"
-          runbook_url: docs/runbooks.md#migration-alarm
+          runbook_url: docs/reference/runbooks.md#migration-alarm
       - alert: ZnodedMigrationOldPortOpen
         expr: max by (job) (znoded_migration_old_ports_open) > 0
         labels:
           severity: critical
         annotations:
           summary: "An old server accepts clients after the cutover"
-          runbook_url: docs/runbooks.md#migration-alarm
+          runbook_url: docs/reference/runbooks.md#migration-alarm

@@ -1,4 +1,4 @@
-# The image (docs/containers.md). From the root of the repository:
+# The image (docs/operate/containers.md). From the root of the repository:
 #   docker build -f conf/znoded.Dockerfile -t znoded .
 
 ARG BASE=docker.io/library/debian:bookworm-slim

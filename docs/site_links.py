@@ -5,7 +5,7 @@ tests/test_layout.py checks that those files exist.
 
 import re
 
-OUTSIDE_LINK = re.compile(r"\[([^]]+)\]\(\.\./([^)#]+)[^)]*\)")
+OUTSIDE_LINK = re.compile(r"\[([^]]+)\]\(\.\./\.\./([^)#]+)[^)]*\)")
 
 
 def on_page_markdown(markdown: str, **_: object) -> str:

@@ -16,7 +16,15 @@ from znoded import __version__
 
 ROOT = Path(__file__).resolve().parent.parent
 TIMEOUT_S = 300
-SDIST_NEEDS = ("LICENSE", "Makefile", "NEWS.md", "README.md", "SECURITY.md", "docs/upgrades.md", "tests/conftest.py")
+SDIST_NEEDS = (
+    "LICENSE",
+    "Makefile",
+    "NEWS.md",
+    "README.md",
+    "SECURITY.md",
+    "docs/operate/upgrades.md",
+    "tests/conftest.py",
+)
 #: What running znoded or its tools in a checkout leaves there.
 _LEFTOVER = re.compile(r"(^|/)(\.venv[^/]*|__pycache__|node_modules|znoded-data|znoded-cluster|dropin\.cache)(/|$)")
 

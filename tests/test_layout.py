@@ -1,6 +1,6 @@
 """The layout: which package may import which, which are pure, and what no file may hold.
 
-docs/architecture.md explains them.
+docs/internals/architecture.md explains them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to use the chart.
+# docs/operate/kubernetes.md explains how to use the chart.
 
 image:
   # Built from conf/znoded.Dockerfile and pushed to your registry.
@@ -26,7 +26,7 @@ members:
   # required, preferred or none. A volume ties a member to the zone where it first ran.
   spreadOverZones: required
   spreadOverNodes: required
-  # Any keys of docs/configuration.md, such as {limits: {sessions: 50000}}. They win over the chart's own.
+  # Any keys of docs/reference/configuration.md, such as {limits: {sessions: 50000}}. They win over the chart's own.
   config: {}
   storage:
     size: 10Gi

@@ -1,4 +1,4 @@
-"""Secured members as processes: the ten commands of docs/security.md as they stand there, and mixed ports."""
+"""Secured members as processes: the ten commands of docs/operate/security.md as they stand there, and mixed ports."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_the_ten_commands(tmp_path: Path) -> None:
-    script = re.search(r"```sh\n(.*?)```", (ROOT / "docs/security.md").read_text(), re.DOTALL)[1]
+    script = re.search(r"```sh\n(.*?)```", (ROOT / "docs/operate/security.md").read_text(), re.DOTALL)[1]
     for port in "2281", "2888", "8080":
         script = re.sub(rf"\b{port}\b", str(free_port()), script)
     environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}

@@ -1,4 +1,4 @@
-"""Who changes the members of the cell, as docs/resizing.md says: by `reconfig`, and by looking at GET /members."""
+"""Changes the cluster's members as docs/operate/resizing.md says: by `reconfig`, and by looking at GET /members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every example of docs/api.md runs, in its order, against one member."""
+"""Every example of docs/reference/http-api.md runs, in its order, against one member."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.support.server_process import ROOT
 
-PAGE = (ROOT / "docs" / "api.md").read_text()
+PAGE = (ROOT / "docs" / "reference/http-api.md").read_text()
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 MARK = "-- end of a block --"
 

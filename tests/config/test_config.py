@@ -49,7 +49,7 @@ def test_nothing_said_is_one_member_on_2181_with_its_admin_on_loopback() -> None
 
 
 def test_the_example_of_the_documentation_is_usable(toml_file: Path, pem_files: dict[str, str]) -> None:
-    example = re.search(r"```toml\n(.*?)```", (ROOT / "docs/configuration.md").read_text(), re.DOTALL)
+    example = re.search(r"```toml\n(.*?)```", (ROOT / "docs/reference/configuration.md").read_text(), re.DOTALL)
     assert example
     text = example[1]
     for name, path in pem_files.items():
@@ -67,7 +67,7 @@ def test_the_configurations_we_ship_are_usable(path: Path) -> None:
 
 
 def test_the_documentation_has_every_key_with_its_default_and_range() -> None:
-    text = (ROOT / "docs/configuration.md").read_text() + (ROOT / "docs/limits.md").read_text()
+    text = (ROOT / "docs/reference/configuration.md").read_text() + (ROOT / "docs/reference/limits.md").read_text()
     cells = [[cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| `")]
     documented = {key.strip("`"): (default.strip("`"), numbers) for _, key, default, numbers, *_ in cells}
     keys = {f"{name_in_files(section)}.": section.default_factory for section in dataclasses.fields(Config)}

@@ -263,7 +263,7 @@ def test_every_metric_of_a_member_is_documented(start_server: Callable[..., Serv
         client.get(client.create("/app"))
     with urlopen(f"http://127.0.0.1:{server.admin_port}/metrics") as answer:
         families = re.findall(r"^# TYPE (znoded_\w+)", answer.read().decode(), re.MULTILINE)
-    parts = re.split(r"^## (.*)$", (ROOT / "docs/metrics.md").read_text(), flags=re.MULTILINE)
+    parts = re.split(r"^## (.*)$", (ROOT / "docs/reference/metrics.md").read_text(), flags=re.MULTILINE)
     documented = {
         title: set(re.findall(r"`(znoded_\w+)", "".join(re.findall(r"^\| [^|]*", text, re.MULTILINE))))
         for title, text in zip(parts[1::2], parts[2::2], strict=True)

@@ -1,4 +1,4 @@
-"""The commands of docs/backup-and-restore.md and docs/disaster-recovery.md, on real clusters."""
+"""The commands of docs/operate/backup-and-restore.md and docs/operate/disaster-recovery.md, on real clusters."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def lose_all_disks(cell: CellProcesses) -> None:
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="the page uses curl")
 def test_backup_and_restore(tmp_path: Path) -> None:
-    page = ShellBlocks("backup-and-restore.md")
+    page = ShellBlocks("operate/backup-and-restore.md")
     with CellProcesses(tmp_path, lambda _number: TOML) as cell, connected(cell.addresses) as client:
         client.create("/kept", b"data")
         client.create("/owned", ephemeral=True)
@@ -86,7 +86,7 @@ def test_backup_and_restore(tmp_path: Path) -> None:
 
 
 def test_disaster_recovery(tmp_path: Path) -> None:
-    page = ShellBlocks("disaster-recovery.md")
+    page = ShellBlocks("operate/disaster-recovery.md")
     with CellProcesses(tmp_path, lambda _number: TOML) as cell, connected(cell[2].address) as client:
         before = token(client)
         for member in cell:

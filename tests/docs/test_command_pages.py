@@ -1,4 +1,4 @@
-"""The examples of docs/command-line.md and docs/failover-drill.md, on a real cluster."""
+"""The examples of docs/reference/command-line.md and docs/operate/failover-drill.md, on a real cluster."""
 
 import json
 import re
@@ -23,7 +23,7 @@ def cell(tmp_path):
 
 @pytest.mark.slow
 def test_command_line(cell, tmp_path, monkeypatch):
-    page, znoded = ShellBlocks("command-line.md"), Znoded(cell.addresses, cell[0].admin_port)
+    page, znoded = ShellBlocks("reference/command-line.md"), Znoded(cell.addresses, cell[0].admin_port)
     for name, value in znoded.environment.items():
         monkeypatch.setenv(name, value)
     places = {"/var/lib/znoded/data": cell[0].data_dir, "app.json": tmp_path / "app.json"}
@@ -33,7 +33,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert page.run("--diff", places).endswith("blue")
     assert "\tgreen -> blue\n" in page.run("znoded revert", places)
     assert page.run("znoded load", places).startswith("6 created")
-    sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "command-line.md").read_text(), re.S)[1]
+    sample = re.search(r"```json\n(.*?)```", (ROOT / "docs" / "reference/command-line.md").read_text(), re.S)[1]
     assert znoded.json("load", "/sample", stdin=sample.encode())["created"] == 4
     assert "/app" in page.run("znoded du", places)
     assert '"processes"' in page.run("znoded top", places)
@@ -65,7 +65,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_failover_drill(cell):
-    page, znoded = ShellBlocks("failover-drill.md"), Znoded(admin_port=cell[0].admin_port)
+    page, znoded = ShellBlocks("operate/failover-drill.md"), Znoded(admin_port=cell[0].admin_port)
     places = {
         "127.0.0.1:8080": f"127.0.0.1:{cell[0].admin_port} --observe 2 --timeout 30",
         "/var/lib/znoded/data": cell[0].data_dir,
@@ -97,7 +97,9 @@ def test_the_probe_outlives_an_outage_and_exports_it(start_server):
         with urllib.request.urlopen(f"http://{address}/metrics", timeout=60) as response:
             metrics = response.read().decode()
         assert "\nznoded_probe_up 0.0\n" in metrics
-        for name in re.findall(r"^\| `(znoded_probe_\w+)", (ROOT / "docs" / "failover-drill.md").read_text(), re.M):
+        for name in re.findall(
+            r"^\| `(znoded_probe_\w+)", (ROOT / "docs" / "operate/failover-drill.md").read_text(), re.M
+        ):
             assert f"\n{name}" in metrics
         server.start()
         assert True in outcomes

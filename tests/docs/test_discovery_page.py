@@ -1,4 +1,4 @@
-"""The examples of docs/service-discovery.md."""
+"""The examples of docs/develop/service-discovery.md."""
 
 import re
 
@@ -6,7 +6,7 @@ from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.testing import Server
 
-PAGE = (ROOT / "docs" / "service-discovery.md").read_text()
+PAGE = (ROOT / "docs" / "develop/service-discovery.md").read_text()
 
 
 def test_an_instance_is_found_returns_after_an_expiry_and_leaves():

@@ -1,4 +1,4 @@
-"""Every block of Python in docs/fencing.md runs, one after another, as a reader would."""
+"""Every block of Python in docs/develop/fencing.md runs, one after another, as a reader would."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.server_process import ROOT, ServerProcess
 
-PAGE = ROOT / "docs" / "fencing.md"
+PAGE = ROOT / "docs" / "develop/fencing.md"
 ADDRESS = "127.0.0.1:2181"
 
 

@@ -1,4 +1,4 @@
-"""The story of docs/incidents.md, on three members."""
+"""The story of docs/operate/incidents.md, on three members."""
 
 import os
 import re
@@ -54,7 +54,7 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
     ]
     with CellProcesses(tmp_path, lambda _number: "") as cell:
         ours, theirs = cell[0], cell[1]
-        page, znoded = ShellBlocks("incidents.md"), Znoded(cell.addresses, ours.admin_port)
+        page, znoded = ShellBlocks("operate/incidents.md"), Znoded(cell.addresses, ours.admin_port)
         for name, value in znoded.environment.items():
             monkeypatch.setenv(name, value)
         places, operator = {"/var/lib/znoded/data": ours.data_dir}, ("--data-dir", ours.data_dir)

@@ -10,6 +10,7 @@ from tests.support.server_process import ROOT
 from tests.test_layout import LAYERS, LIBRARIES, SOURCES
 
 DOCS = ROOT / "docs"
+PAGES = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
 #: The words of Twisted and of the operating system.
 FOREIGN_MESSAGES = {
     "Couldn't listen on …",
@@ -21,25 +22,25 @@ FOREIGN_MESSAGES = {
 
 def test_the_readme_lists_every_page():
     table = (ROOT / "README.md").read_text().partition("## Manual")[2]
-    assert set(re.findall(r"\(docs/([\w-]+\.md)\)", table)) == {page.name for page in DOCS.glob("*.md")}
+    assert set(re.findall(r"\(docs/([\w/-]+\.md)\)", table)) == PAGES
 
 
 def test_the_site_lists_every_page_once():
-    listed = re.findall(r"[\w-]+\.md$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
-    assert sorted(listed) == sorted(page.name for page in DOCS.glob("*.md"))
+    listed = re.findall(r"[\w/-]+\.md$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    assert sorted(listed) == sorted(PAGES)
 
 
 def test_troubleshooting_quotes_real_messages():
     nodes = (node for path in SOURCES for node in ast.walk(ast.parse(path.read_text())))
     texts = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
-    first_cells = re.findall(r"^\| ([^|]*)\|", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE)
+    first_cells = re.findall(r"^\| ([^|]*)\|", (DOCS / "reference/troubleshooting.md").read_text(), re.MULTILINE)
     messages = set(re.findall(r"`([^`]+)`", "".join(first_cells))) - FOREIGN_MESSAGES
     assert len(messages) > 40
     assert [message for message in messages if not all(part.strip() in texts for part in message.split("…"))] == []
 
 
 def test_the_public_names_are_those_that_the_packages_export():
-    rows = re.findall(r"^\| `(znoded[\w.]+)` \|([^|]*)\|", (DOCS / "public-api.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| `(znoded[\w.]+)` \|([^|]*)\|", (DOCS / "reference/public-api.md").read_text(), re.MULTILINE)
     assert {f"znoded.{name}" for name in LIBRARIES} < set(dict(rows))
     for name, cell in rows:
         module, names = importlib.import_module(name), set(re.findall(r"`(\w+)`", cell)) - {"znoded"}
@@ -48,13 +49,13 @@ def test_the_public_names_are_those_that_the_packages_export():
 
 
 def test_architecture_has_the_layers_that_are_enforced():
-    cells = re.findall(r"^\| (\d+) \| ([^|]+)", (DOCS / "architecture.md").read_text(), re.MULTILINE)
+    cells = re.findall(r"^\| (\d+) \| ([^|]+)", (DOCS / "internals/architecture.md").read_text(), re.MULTILINE)
     rows = [(depth, name) for depth, cell in cells for name in re.findall(r"`(\w+)", cell)]
     present = {path.stem for path in (ROOT / "znoded").iterdir()}
     assert set(rows) == {(str(depth), name) for depth, layer in enumerate(LAYERS, 1) for name in layer & present}
 
 
-@pytest.mark.parametrize("page", ["architecture.md", "raft.md"])
+@pytest.mark.parametrize("page", ["internals/architecture.md", "internals/raft.md"])
 def test_the_source_files_that_a_page_names_exist(page):
     files = [str(path) for folder in ("znoded", "tests") for path in (ROOT / folder).rglob("*.py")]
     names = re.findall(r"`([\w/]+\.py)`", (DOCS / page).read_text())

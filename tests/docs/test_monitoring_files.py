@@ -10,9 +10,11 @@ from tests.support.server_process import ROOT
 from tests.test_layout import leads_somewhere
 
 
-@pytest.mark.parametrize("name", ["conf/prometheus-alerts.yml", "conf/grafana-dashboard.json", "docs/runbooks.md"])
+@pytest.mark.parametrize(
+    "name", ["conf/prometheus-alerts.yml", "conf/grafana-dashboard.json", "docs/reference/runbooks.md"]
+)
 def test_only_documented_metrics_are_used(name: str) -> None:
-    documented = set(re.findall(r"znoded_\w+", (ROOT / "docs/metrics.md").read_text()))
+    documented = set(re.findall(r"znoded_\w+", (ROOT / "docs/reference/metrics.md").read_text()))
     used = set(re.findall(r"znoded_\w+", (ROOT / name).read_text()))
     assert used
     assert {re.sub(r"_seconds_(bucket|sum|count)$", "_seconds", metric) for metric in used} <= documented

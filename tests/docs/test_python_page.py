@@ -1,11 +1,11 @@
-"""The examples of docs/python.md run, each by itself."""
+"""The examples of docs/reference/python.md run, each by itself."""
 
 import re
 
 from tests.cli.running import connected
 from tests.support.server_process import ROOT, free_port
 
-PAGE = (ROOT / "docs" / "python.md").read_text()
+PAGE = (ROOT / "docs" / "reference/python.md").read_text()
 
 
 def test_the_examples_run_and_the_configuration_outlives_the_server(start_server, tmp_path, monkeypatch, capsys):

@@ -1,4 +1,4 @@
-"""The server lines and commands of docs/resizing.md, on clusters of real processes."""
+"""The server lines and commands of docs/operate/resizing.md, on clusters of real processes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from znoded.command import main
 
 pytestmark = pytest.mark.slow
 
-PAGE = (ROOT / "docs" / "resizing.md").read_text()
+PAGE = (ROOT / "docs" / "operate/resizing.md").read_text()
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
 REPLACE, ADD, REMOVE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)
 DEADLINE_S = 60

@@ -1,4 +1,4 @@
-"""The commands of docs/tenants.md run as written, and `znoded tenant` names what is wrong."""
+"""The commands of docs/operate/tenants.md run as written, and `znoded tenant` names what is wrong."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ def server(start_server):
 
 
 def test_the_example_policy_is_valid():
-    (text,) = re.findall(r"```json\n(.*?)```", (ROOT / "docs/tenants.md").read_text(), re.S)
+    (text,) = re.findall(r"```json\n(.*?)```", (ROOT / "docs/operate/tenants.md").read_text(), re.S)
     assert parse_policy(b"billing", text.encode()).writes_per_second == 50
 
 
 @pytest.mark.slow
 def test_onboarding(server):
-    page, here = ShellBlocks("tenants.md"), {"127.0.0.1:2181": server.address, "super:PASSWORD": "super:pw"}
+    page, here = ShellBlocks("operate/tenants.md"), {"127.0.0.1:2181": server.address, "super:PASSWORD": "super:pw"}
     assert page.run("--max-znodes", here).endswith("billing\t10000\t10485760\t65536\t100000\t5000\t50\trefuse\n")
     assert page.run("retries=3", here).endswith("refused without a role\n")
     assert "sasl:deploy" in page.run("--prefix", here)

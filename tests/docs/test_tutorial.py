@@ -16,7 +16,7 @@ from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.testing import Cluster
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/tutorial.md").read_text(), re.MULTILINE | re.DOTALL)
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/start/tutorial.md").read_text(), re.MULTILINE | re.DOTALL)
 DEADLINE_S = 60
 
 

@@ -1,4 +1,4 @@
-"""The API's streams behind nginx, configured as docs/api.md shows with a shorter read timeout, and in Chromium."""
+"""The API's streams in Chromium behind nginx, as docs/reference/http-api.md shows, with a shorter read timeout."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.server_process import ROOT, free_port
 from tests.support.waiting import wait_until
 from znoded.client.asyncio_io import asyncio_client
 
-EXAMPLE = re.search(r"```nginx\n(.*?)```", (ROOT / "docs" / "api.md").read_text(), re.DOTALL)[1]
+EXAMPLE = re.search(r"```nginx\n(.*?)```", (ROOT / "docs" / "reference/http-api.md").read_text(), re.DOTALL)[1]
 #: Stricter than nginx's default of 60 s, so that the test need not wait that long.
 READ_TIMEOUT_S = 25
 WATCH = """() => {

@@ -1,4 +1,4 @@
-"""docs/scheduled-backups.md against a real S3 server (MinIO), and its encryption against the real `age`."""
+"""docs/operate/scheduled-backups.md against a real S3 server (MinIO), and its encryption against the real `age`."""
 
 import io
 import os
@@ -57,7 +57,7 @@ def test_the_page(parts, minio, tmp_path, start_server):
     url, running = minio
     key = tmp_path / "backup.key"
     made = subprocess.run([parts.program("age-keygen", "age"), "-o", key], capture_output=True, text=True, check=True)
-    toml = re.search(r"```toml\n(.*?)```", (ROOT / "docs/scheduled-backups.md").read_text(), re.DOTALL)[1]
+    toml = re.search(r"```toml\n(.*?)```", (ROOT / "docs/operate/scheduled-backups.md").read_text(), re.DOTALL)[1]
     toml = re.sub(r"age1\w+", made.stderr.split()[-1], toml).replace("https://s3.example.org", url)
     store = s3.S3Store("s3://backups/znoded", url)
     with running():
@@ -73,7 +73,7 @@ def test_the_page(parts, minio, tmp_path, start_server):
         server.stop()
         restored = ServerProcess(tmp_path)
         places = {"https://s3.example.org": url, "backup.key": key, "/var/lib/znoded/data": restored.data_dir}
-        blocks = ShellBlocks("scheduled-backups.md")
+        blocks = ShellBlocks("operate/scheduled-backups.md")
         assert "can be restored" in blocks.run("--verify", places)
         blocks.run("znoded restore", places)
         source, size_bytes = store.open(backups_among(store.names())[-1].name)

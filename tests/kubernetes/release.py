@@ -61,7 +61,7 @@ class Release:
 
     def follow(self, heading: str) -> None:
         """Run the commands of a section of the manual."""
-        section = (ROOT / "docs/kubernetes.md").read_text().partition(f"# {heading}\n")[2].partition("\n#")[0]
+        section = (ROOT / "docs/operate/kubernetes.md").read_text().partition(f"# {heading}\n")[2].partition("\n#")[0]
         blocks = re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
         assert blocks, heading
         self.shell("".join(blocks))

@@ -255,7 +255,7 @@ def test_a_state_that_was_read_ahead_is_the_one_that_is_loaded(house: FollowersH
 
 # ---- its metrics
 
-#: What docs/metrics.md has in its part on cells.
+#: What docs/reference/metrics.md has in its part on cells.
 COUNTERS = {
     "quorum_size", "learners", "synced_followers", "synced_observers", "synced_non_voting_followers", "pending_syncs",
     "leader_uptime", "last_proposal_size", "min_proposal_size", "max_proposal_size",

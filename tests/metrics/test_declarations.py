@@ -40,7 +40,7 @@ def declared():
 
 
 def documented_units():
-    rows = re.findall(r"^\| (`znoded_[^|]*)\|([^|]*)\|", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| (`znoded_[^|]*)\|([^|]*)\|", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE)
     return {name: unit for names, unit in rows for name in re.findall(r"`(znoded_\w+)", names)}
 
 

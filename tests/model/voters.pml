@@ -2,7 +2,7 @@
  *
  * One process takes one atomic action at a time, for any member. No member is "down": an action names those who take
  * part, so every order of starts and every partition is covered. Raft is assumed, not checked: an election and a commit
- * are one step over a quorum. docs/raft.md lists what is left out; checks.py sets the bounds and the switches.
+ * are one step over a quorum. docs/internals/raft.md lists what is left out; checks.py sets the bounds and the switches.
  */
 
 /* ---- Bounds. A set of members is a bit mask. ---- */

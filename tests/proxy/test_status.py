@@ -99,7 +99,7 @@ def test_every_admin_command_answers_and_a_members_pages_say_where_to_ask(tier):
 
 
 def test_its_metrics_are_documented_and_none_is_one_that_alerts_take_for_a_members(tier):
-    manual = (ROOT / "docs/metrics.md").read_text()
+    manual = (ROOT / "docs/reference/metrics.md").read_text()
     found = metrics(tier.edge)
     own = set(re.findall(r"^\| `(znoded_proxy_\w+)(?!.*several cells)", manual, re.M))
     assert {name for name in found if name.startswith("znoded_proxy_")} == own

@@ -229,5 +229,5 @@ def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
     assert {sample.labels.get("tenant") for sample in samples} == {None, name}
     values = {(sample.name, sample.labels.get("kind")): sample.value for sample in samples}
     assert (values["znoded_tenants", None], values["znoded_tenant_throttled_total", "write"]) == (2, 1)
-    page = (ROOT / "docs/metrics.md").read_text()
+    page = (ROOT / "docs/reference/metrics.md").read_text()
     assert [sample.name for sample in samples if f"`{sample.name}`" not in page] == []

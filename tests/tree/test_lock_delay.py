@@ -1,4 +1,4 @@
-"""A lock whose holder's session expired is kept for a while (docs/fencing.md)."""
+"""A lock whose holder's session expired is kept for a while (docs/develop/fencing.md)."""
 
 from __future__ import annotations
 

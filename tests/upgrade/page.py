@@ -1,4 +1,4 @@
-"""Runs the shell blocks of docs/upgrades.md on a server of the tests, which stands in for the systemd unit."""
+"""Runs the shell blocks of docs/operate/upgrades.md on a server of the tests, which stands in for the systemd unit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.support.server_process import ROOT, ServerProcess
 
-PAGE = ROOT / "docs" / "upgrades.md"
+PAGE = ROOT / "docs" / "operate/upgrades.md"
 ADMIN = "127.0.0.1:8080"
 DATA_DIR = "/var/lib/znoded/data"
 INSTALL = "/opt/znoded/bin/pip install --upgrade /path/to/checkout"

@@ -1,4 +1,4 @@
-"""The names in docs/public-api.md keep the signatures of every release, as griffe compares them."""
+"""The names in docs/reference/public-api.md keep the signatures of every release, as griffe compares them."""
 
 import gc
 import re
@@ -10,7 +10,7 @@ from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS, check_out
 
 pytestmark = pytest.mark.slow
-PAGE = "docs/public-api.md"
+PAGE = "docs/reference/public-api.md"
 
 
 def load(root):

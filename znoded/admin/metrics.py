@@ -1,4 +1,4 @@
-"""GET /metrics, for Prometheus. docs/metrics.md names each metric with its unit."""
+"""GET /metrics, for Prometheus. docs/reference/metrics.md names each metric with its unit."""
 
 from __future__ import annotations
 

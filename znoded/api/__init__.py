@@ -1,1 +1,4 @@
-"""The native API: sessions, transactions, locks, elections and watches over HTTP/JSON. docs/api.md describes it."""
+"""The native API: sessions, transactions, locks, elections and watches over HTTP/JSON.
+
+docs/reference/http-api.md describes it.
+"""

@@ -1,4 +1,4 @@
-"""The metrics of the API for /metrics. docs/metrics.md names each with its unit."""
+"""The metrics of the API for /metrics. docs/reference/metrics.md names each with its unit."""
 
 from __future__ import annotations
 

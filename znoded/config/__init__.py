@@ -2,7 +2,7 @@
 
 `load_toml`, `load_zoo_cfg` and `parse` give a `Config` or raise one `ConfigError` that lists everything wrong at once,
 each line with the key, the value and what would be right. Relative paths are taken from the working directory.
-docs/configuration.md and docs/limits.md describe every key for operators.
+docs/reference/configuration.md and docs/reference/limits.md describe every key for operators.
 """
 
 from znoded.config.loading import ConfigError, load_toml, load_zoo_cfg, parse

@@ -1,4 +1,7 @@
-"""Every key of the configuration, with its type, range and default. docs/configuration.md and limits.md list them."""
+"""Every key of the configuration, with its type, range and default.
+
+docs/reference/configuration.md and limits.md list them.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +126,7 @@ class ApiConfig:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """All limits. docs/limits.md has what happens at each."""
+    """All limits. docs/reference/limits.md has what happens at each."""
 
     frame_bytes: int = key(values.integer(1024, FRAME_BYTES_MOST, "bytes"), 1_048_575, proxy=OnProxy.CAPPED)
     connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 60)

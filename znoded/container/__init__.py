@@ -1,4 +1,7 @@
-"""The entry point of the container image, which stands in for ZooKeeper's official image. See docs/containers.md."""
+"""The entry point of the container image, which stands in for ZooKeeper's official image.
+
+See docs/operate/containers.md.
+"""
 
 import sys
 

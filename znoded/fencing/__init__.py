@@ -1,4 +1,6 @@
-"""Fencing at the resource: whoever guards it remembers the highest token and rejects lower ones. See docs/fencing.md.
+"""Fencing at the resource: whoever guards it remembers the highest token and rejects lower ones.
+
+See docs/develop/fencing.md.
 
 It needs neither Kazoo nor a server: the tokens come with the requests.
 """

@@ -1,7 +1,7 @@
 """The one type of all metrics, and the functions that declare one.
 
 A metric called `x` is `znoded_x` in Prometheus (`znoded_x_total` if it is a counter). A server's metrics without labels
-are also `zk_x` in `mntr` and `x` in `/commands/monitor`. Each has a row in docs/metrics.md.
+are also `zk_x` in `mntr` and `x` in `/commands/monitor`. Each has a row in docs/reference/metrics.md.
 """
 
 from __future__ import annotations

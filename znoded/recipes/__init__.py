@@ -1,4 +1,6 @@
-"""Recipes for Kazoo users: locks and elections with fencing tokens, and cached configuration. See docs/python.md.
+"""Recipes for Kazoo users: locks and elections with fencing tokens, and cached configuration.
+
+See docs/reference/python.md.
 
 They work with any ZooKeeper server, and import nothing of znoded's.
 """

@@ -1,4 +1,4 @@
-"""Real znoded servers for tests: see docs/testing.md.
+"""Real znoded servers for tests: see docs/develop/testing.md.
 
 Every pytest run imports this package for its plugin, so each name is imported only when it is used.
 """

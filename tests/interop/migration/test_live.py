@@ -1,4 +1,4 @@
-"""The live migration of docs/migration.md with three real ZooKeeper servers, there and back, under Kazoo and Curator.
+"""docs/migrate/live.md with three real ZooKeeper servers, there and back, under Kazoo and Curator.
 
 With `pytest -s` it prints each command with its output, and how long writes paused.
 """

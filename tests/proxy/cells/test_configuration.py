@@ -105,7 +105,7 @@ def test_check_config_shows_the_routes_of_the_example():
 def test_the_examples_of_the_page_are_usable(tmp_path):
     pki = Pki(tmp_path)
     tls = {"listen": ["tcp:2281"], "certificate": str(pki.issue("proxy").pem), "client_ca": str(pki.ca)}
-    blocks = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/several-cells.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/operate/several-cells.md").read_text(), re.DOTALL)
     assert len(parse(tomllib.loads("".join(blocks)), {"client.tls": tls}).proxy.routes) == 4
 
 

@@ -80,7 +80,7 @@ def test_restarts_back_off_and_end_with_the_pool(tmp_path, monkeypatch):
 
 def test_the_metrics_of_workers_are_documented(tmp_path):
     config = parse({"data_dir": str(tmp_path), "client": {"workers": 1}})
-    page = (ROOT / "docs/metrics.md").read_text()
+    page = (ROOT / "docs/reference/metrics.md").read_text()
     metrics = list(pool_of(config, Clock())._metrics(0))
     assert metrics
     assert [metric.name for metric in metrics if f"`znoded_{metric.name}" not in page] == []

@@ -1,4 +1,4 @@
-"""`znoded tenant move` between real servers, with Kazoo, and the commands of docs/moving-tenants.md."""
+"""`znoded tenant move` between real servers, with Kazoo, and the commands of docs/operate/moving-tenants.md."""
 
 from __future__ import annotations
 
@@ -54,7 +54,11 @@ def servers(tmp_path):
 
 def test_the_commands_of_the_page(servers, tmp_path):
     source, target = servers
-    page, at_source, at_target = ShellBlocks("moving-tenants.md"), Znoded(source.address), Znoded(target.address)
+    page, at_source, at_target = (
+        ShellBlocks("operate/moving-tenants.md"),
+        Znoded(source.address),
+        Znoded(target.address),
+    )
     here = {
         "http://a1.example.com:8080": url(source),
         "http://b1.example.com:8080": url(target),

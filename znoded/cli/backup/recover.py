@@ -194,7 +194,7 @@ def _shown(survivor: QuorumLossRecovery, tree: OfflineTree, now_s: float, look: 
         "If several members survived, recover the one whose last entry has the highest term, and then the highest "
         "index."
     )
-    yield "Read docs/disaster-recovery.md. To continue with this member alone and drop the others permanently:"
+    yield "Read docs/operate/disaster-recovery.md. To continue with this member alone and drop the others permanently:"
     yield f"  znoded recover {survivor.directory.path} --give-up {numbers}"
 
 

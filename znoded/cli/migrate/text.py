@@ -47,7 +47,7 @@ def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
 
 
 def _client_lines(plan: Plan) -> Iterator[str]:
-    yield "What changes for clients (docs/compatibility.md has the whole list):"
+    yield "What changes for clients (docs/reference/compatibility.md has the whole list):"
     if plan.reads == "serializable":
         yield "  Reads stay serializable: local and possibly stale, as ZooKeeper's."
     elif len(plan.servers) == 1:
