@@ -23,7 +23,7 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {"forks", "multiplex", "platforms", "input_files", "units", "volume"},
+    {"addresses", "forks", "multiplex", "platforms", "input_files", "units", "volume"},
     {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
@@ -45,8 +45,7 @@ LAYERS = [
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
-MAY_IMPORT |= {name: {"forks", "platforms"} for name in LIBRARIES}
-MAY_IMPORT["client"] |= {"multiplex"}
+MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 PURE_PACKAGES = {"jute", "tree", "watches"}

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from znoded.addresses import PORT_MOST
 from znoded.config import values
-from znoded.config.addresses import PORT_MOST
 from znoded.config.fields import key, section, section_reader
 from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import Problem, Reader, shown, wrong

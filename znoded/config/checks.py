@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from znoded.addresses import is_wildcard, listener_key
 from znoded.config import values
-from znoded.config.addresses import is_wildcard, listener_key
 from znoded.config.old_ensemble import migration_problems
 from znoded.config.protections import protection_problems
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config

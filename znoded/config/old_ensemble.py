@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
+from znoded.addresses import HOST, PORT_MOST
 from znoded.config import zoo_cfg
-from znoded.config.addresses import HOST, PORT_MOST
 from znoded.config.schema import Config
 from znoded.config.values import Problem
 from znoded.config.znoded_data import is_znoded_directory

@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 
+from znoded.addresses import endpoint_at, is_ip_address
 from znoded.config import values
-from znoded.config.addresses import endpoint_at, is_ip_address
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
 from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
 from znoded.config.kerberos import KerberosConfig

@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IStreamServerEndpointStringParser
 from twisted.internet.protocol import Factory
 from twisted.plugin import getPlugins
 
-from znoded.config.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
+from znoded.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
 from znoded.input_files import read_bytes, read_pem_or_der
 from znoded.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 

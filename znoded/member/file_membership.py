@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from znoded.config.addresses import is_wildcard, split_address
+from znoded.addresses import is_wildcard, split_address
 from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
 from znoded.member.membership import configured_roster

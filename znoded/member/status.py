@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
-from znoded.config.addresses import split_address
+from znoded.addresses import split_address
 from znoded.jute.primitives import Reader
 from znoded.member.membership import told_members
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics

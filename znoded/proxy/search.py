@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.config.addresses import is_wildcard
+from znoded.addresses import is_wildcard
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.link import Link, LinkFactory, Route

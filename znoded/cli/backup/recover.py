@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 import click
 
 from znoded import __version__
-from znoded.config.addresses import split_address
+from znoded.addresses import split_address
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import DirectoryError, StorageError

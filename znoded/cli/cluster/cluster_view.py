@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from znoded.addresses import is_wildcard, split_address
 from znoded.cli.connection.admin_client import (
     AdminClient,
     AdminError,
@@ -23,7 +24,6 @@ from znoded.cli.connection.diagnosis import diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED
 from znoded.cli.connection.zk_client import Command, Connection, connection_options
 from znoded.cli.output import address_text
-from znoded.config.addresses import is_wildcard, split_address
 
 WORD_TIMEOUT_S = 3.0
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from znoded.addresses import is_ip_address
 from znoded.cli.seconds import Days
-from znoded.config.addresses import is_ip_address
 from znoded.input_files import read_pem_or_der
 
 CA = "ca"

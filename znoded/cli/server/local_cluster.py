@@ -15,10 +15,10 @@ from typing import Any
 
 import click
 
+from znoded.addresses import PORT_MOST, split_address
 from znoded.cli.output import counted, print_line, printable, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.config import Config
-from znoded.config.addresses import PORT_MOST, split_address
 from znoded.config.loading import read_toml
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of

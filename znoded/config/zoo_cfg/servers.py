@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass, replace
 
-from znoded.config.addresses import EVERY_INTERFACE, endpoint_at, listener_key
+from znoded.addresses import EVERY_INTERFACE, endpoint_at, listener_key
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
 from znoded.config.zoo_cfg.translation import Translation, boolean

@@ -17,7 +17,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.config.addresses import split_address
+from znoded.addresses import split_address
 from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for

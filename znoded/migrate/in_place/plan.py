@@ -14,8 +14,8 @@ from typing import Any
 
 import javaproperties
 
+from znoded.addresses import PORT_MOST, endpoint_at
 from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
-from znoded.config.addresses import PORT_MOST, endpoint_at
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg import sources
 from znoded.config.zoo_cfg.sasl import jaas_file

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import astuple, replace
 
-from znoded.config.addresses import split_address
+from znoded.addresses import split_address
 from znoded.config.old_ensemble import OldServer
 from znoded.config.zoo_cfg.servers import server_line
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from znoded.config.addresses import is_wildcard, listener_key, split_address
+from znoded.addresses import is_wildcard, listener_key, split_address
 from znoded.zab_raft.membership.server_lines import Member
 
 #: Member number -> its line.

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreato
 from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
-from znoded.config.addresses import split_address
+from znoded.addresses import split_address
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.peers.connection import PeerConnection

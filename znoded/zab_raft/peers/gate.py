@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol, SupportsBytes
 
-from znoded.config.addresses import is_wildcard
+from znoded.addresses import is_wildcard
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions

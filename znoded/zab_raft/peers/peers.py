@@ -15,7 +15,7 @@ from twisted.internet.interfaces import (
 from twisted.logger import Logger
 from twisted.python.threadpool import ThreadPool
 
-from znoded.config.addresses import is_ip_address, is_wildcard
+from znoded.addresses import is_ip_address, is_wildcard
 from znoded.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from znoded.config.addresses import is_loopback, is_wildcard, split_address
+from znoded.addresses import is_loopback, is_wildcard, split_address
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
