@@ -6,6 +6,10 @@ hooks: [docs/site_links.py]
 exclude_docs: |
   *.py
   __pycache__/
+# The pages at the paths that release 0.4 prints.
+not_in_nav: |
+  /*.md
+  !/index.md
 validation:
   omitted_files: warn
   absolute_links: warn

@@ -10,7 +10,7 @@ from tests.support.server_process import ROOT
 from tests.test_layout import LAYERS, LIBRARIES, SOURCES
 
 DOCS = ROOT / "docs"
-PAGES = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
+PAGES = {"index.md", *(str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md"))}
 #: The words of Twisted and of the operating system.
 FOREIGN_MESSAGES = {
     "Couldn't listen on …",
@@ -26,7 +26,7 @@ def test_the_readme_lists_every_page():
 
 
 def test_the_site_lists_every_page_once():
-    listed = re.findall(r"[\w/-]+\.md$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    listed = re.findall(r"- ([\w/-]+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
     assert sorted(listed) == sorted(PAGES)
 
 
