@@ -75,7 +75,7 @@ class Reader:
     def vector(self, read_item: Callable[[Reader], T], least_item_bytes: builtins.int) -> list[T] | None:
         """A count and that many items, each at least `least_item_bytes` long; a count that cannot fit is an error.
 
-        Count -1 is null; ZooKeeper takes any other negative count as empty (protocol facts 18, 32), and so do we.
+        Count -1 is null; ZooKeeper takes any other negative count as empty (protocol facts 18), and so do we.
         """
         count = self.int()
         if count < 0:
