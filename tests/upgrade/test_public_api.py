@@ -10,7 +10,6 @@ from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS, check_out
 
 pytestmark = pytest.mark.slow
-PAGE = "docs/reference/public-api.md"
 
 
 def load(root):
@@ -23,7 +22,7 @@ def load(root):
 
 def public_names(root):
     """Relative to the package. The first release has no such page."""
-    page = (root / PAGE).read_text() if (root / PAGE).exists() else ""
+    page = "".join(path.read_text() for path in (root / "docs").rglob("public-api.md"))
     rows = re.findall(r"^\| `znoded\.([\w.]+)` \|([^|]*)\|", page, re.MULTILINE)
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
