@@ -12,38 +12,14 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 
-ROOT = Path(__file__).parent.parent
-PACKAGE = ROOT / "znoded"
-SOURCES = sorted(PACKAGE.rglob("*.py"))
+from tests.layout import LAYERS, LIBRARIES, PACKAGE, ROOT, SOURCES, leads_somewhere
+
 OTHER_SOURCES = sorted(
     path for folder in ("tests", "bench", "examples") for path in (ROOT / folder).rglob("*.py") if path.stat().st_size
 )
 KEPT_FOLDERS = ("znoded", "twisted", "tests", "bench", "examples", "conf", "docs", "newsfragments", ".ci")
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
-#: A package imports only those of earlier layers.
-LAYERS = [
-    {"addresses", "forks", "multiplex", "platforms", "input_files", "units", "volume"},
-    {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
-    {"tree", "watches", "zab_raft", "process"},
-    {"access"},
-    {"status"},
-    {"http"},
-    {"server"},
-    {"api", "backup"},
-    {"tenants"},
-    {"admin"},
-    {"proxy"},
-    {"member"},
-    {"migrate"},
-    {"daemon"},
-    {"service", "proxy_service"},
-    {"cli"},
-    {"command"},
-    {"__main__", "container"},
-]
-#: The public libraries, which import nothing of the server.
-LIBRARIES = {"client", "recipes", "fencing", "testing"}
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
 MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
@@ -221,12 +197,3 @@ def test_links_lead_somewhere() -> None:
         if not leads_somewhere(page, target, anchor)
     ]
     assert not dead
-
-
-def leads_somewhere(page: Path, target: str, anchor: str) -> bool:
-    """Whether a link's file is there, and has the heading that its anchor names."""
-    file = page.parent / target if target else page
-    if not file.exists():
-        return False
-    headings = re.findall(r"^#+ (.+)$", file.read_text(), re.MULTILINE) if anchor else []
-    return not anchor or anchor in {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
 from OpenSSL import crypto
 
-from tests.access.test_tls_tables import handshake, server
+from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig, ConfigError

@@ -5,60 +5,27 @@ from __future__ import annotations
 import http.server
 import ssl
 import threading
-import time
 from functools import partial
 from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
-from OpenSSL import SSL
 from twisted.internet.protocol import Factory
 from twisted.internet.task import Clock
 from twisted.internet.testing import AccumulatingProtocol, StringTransport
 
+from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from tests.support.waiting import wait_until
-from znoded.access.tls import settings_of
-from znoded.config import ConfigError, parse
+from znoded.config import ConfigError
 from znoded.config.tls_tables import TLS_1_2_SUITES
 from znoded.net.tls import transport as tls_transport
-from znoded.net.tls.contexts import ReloadingContext, TlsFilesError
+from znoded.net.tls.contexts import TlsFilesError
 
 
 @pytest.fixture
 def pki(tmp_path: Path) -> Pki:
     return Pki(tmp_path)
-
-
-def server(pki: Pki, clock=time.monotonic, **keys: object) -> ReloadingContext:
-    keys["certificate"] = keys.get("certificate") or pki.issue("server").pem
-    table = {name: str(value) if isinstance(value, Path) else value for name, value in keys.items()}
-    return ReloadingContext(settings_of(parse({"admin": {"tls": table}}).admin.tls), clock)
-
-
-def handshake(context: ReloadingContext, client: Issued | None = None, most=ssl.TLSVersion.TLSv1_3) -> str:
-    """The version and suite agreed on, or why the server refused."""
-    theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    theirs.check_hostname, theirs.verify_mode, theirs.maximum_version = False, ssl.CERT_NONE, most
-    if client:
-        theirs.load_cert_chain(client.pem)
-    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-    dialler, accepter = theirs.wrap_bio(incoming, outgoing), context.serverConnectionForTLS(None)
-    accepter.set_accept_state()
-    while True:
-        try:
-            dialler.do_handshake()
-        except ssl.SSLWantReadError:
-            pass
-        accepter.bio_write(outgoing.read())
-        try:
-            accepter.do_handshake()
-        except SSL.WantReadError:
-            incoming.write(accepter.bio_read(1 << 16))
-        except SSL.Error:
-            return accepter.refusal or "refused"
-        else:
-            return f"{accepter.get_protocol_version_name()} {accepter.get_cipher_name()}"
 
 
 @pytest.mark.parametrize("form", [Issued.pkcs12, Issued.encrypted_pem])

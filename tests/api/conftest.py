@@ -1,12 +1,25 @@
-"""A member with its API for each test."""
+"""A member with its API for each test, and parents that all count as wide."""
 
 from __future__ import annotations
 
 import pytest
 
 from tests.api.harness import ApiHouse
+from znoded.api import queues
+from znoded.http import reads as slices
+from znoded.tree.history import history
 
 
 @pytest.fixture
 def house() -> ApiHouse:
     return ApiHouse()
+
+
+@pytest.fixture
+def _all_wide(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every parent counts as wide, and a slice is short."""
+    monkeypatch.setattr(queues, "SHORT", 0)
+    monkeypatch.setattr(queues, "NARROW", 0)
+    monkeypatch.setattr(queues, "CHANGES", 2)
+    monkeypatch.setattr(slices, "SLICE", 2)
+    monkeypatch.setattr(history, "WIDE", 0)

@@ -4,8 +4,8 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 
 from tests.admin.harness import Admin
+from tests.api.follower import FollowersApi
 from tests.api.harness import ApiHouse
-from tests.api.test_in_a_cell import FollowersApi
 from znoded.api.dispatch import Api
 from znoded.api.streams import Stream
 from znoded.http import router

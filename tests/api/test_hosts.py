@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.api.harness import ApiHouse
-from tests.config.test_config import problems
+from tests.config.loading import problems
 from znoded.net.http.hosts import is_known
 
 LOOPBACK = ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1"]

@@ -2,55 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from tests.api.harness import ApiHouse
-from tests.api.test_streams import ALICE, ONLY_CREATOR
-from tests.member.test_cluster_member import FollowersHouse, FollowingReplica
-from znoded.api.site import ApiSite
+from tests.api.follower import FollowersApi
+from tests.api.streams import ALICE, ONLY_CREATOR
 from znoded.api.waiting import PATIENCE_S
-from znoded.daemon.native_api import api_backend
 from znoded.tree.history.history import Compacted
 from znoded.tree.history.segment import Unreadable
-
-
-class SlowReplica(FollowingReplica):
-    """Confirms reads when the test says so."""
-
-    answers: bool | None = True
-
-    def __init__(self, *arguments: Any) -> None:
-        super().__init__(*arguments)
-        self.asked: list[Callable[[bool], None]] = []
-
-    def confirm_reads(self, then: Callable[[bool], None]) -> None:
-        if self.answers is None:
-            self.asked.append(then)
-        else:
-            then(self.answers)
-
-
-class FollowersApi(FollowersHouse, ApiHouse):
-    """A follower with its API."""
-
-    replica: SlowReplica
-
-    def __init__(self) -> None:
-        FollowersHouse.__init__(self, SlowReplica)
-        self.site = ApiSite(api_backend(self.member))
-        self.site.start()
-        self.settle()
-
-    def pass_time(self, time_s: float, step_s: float = 0.5) -> None:  # type: ignore[override]
-        """Let time go by in steps."""
-        while time_s > 0:
-            self.now_ms += int(step_s * 1000)
-            self.clock.advance(step_s)
-            self.settle()
-            time_s -= step_s
 
 
 @pytest.fixture

@@ -577,3 +577,16 @@ def test_half_a_contender_holds_nothing_and_is_waited_for(house: ApiHouse, other
     assert [line["leader"] for line in observer.lines()] == [None]
     house.done("txn", {"then": [{"op": "delete", "key": pair[1]}]})
     assert token(waiting) > held
+
+
+@pytest.mark.usefixtures("_all_wide")
+class TestLocksAreTheSame:
+    """Locks behave the same when their parent counts as wide."""
+
+    test_served = staticmethod(test_those_who_wait_are_served_in_their_order)
+    test_given_up = staticmethod(test_who_does_not_get_it_in_time_leaves_the_line)
+    test_expired = staticmethod(test_a_session_that_ends_frees_its_locks_and_places)
+    test_taken_over = staticmethod(test_a_repeated_attempt_takes_the_place_over)
+    test_deleted = staticmethod(test_a_contender_that_somebody_deletes_hears_of_it)
+    test_recipes = staticmethod(test_kazoo_and_curator_wait_for_a_lock_taken_here)
+    test_two_znodes = staticmethod(test_who_has_two_znodes_in_line_is_told_once)

@@ -7,8 +7,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.api.harness import ApiHouse
-from tests.api.test_streams import watch
-from tests.api.test_unread import MIB, block_after_each_write
+from tests.api.streams import MIB, block_after_each_write, watch
 from znoded.api.metrics import api_metrics
 from znoded.api.site import ApiSite
 from znoded.status.prometheus import MetricCollector

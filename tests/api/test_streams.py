@@ -11,24 +11,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, HttpClient, b64
+from tests.api.streams import ALICE, ONLY_CREATOR, events, leaders, watch
 
 Fields = dict[str, Any]
-ALICE = "alice:secret"
-ONLY_CREATOR = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "auth", "id": ""}]
-
-
-def watch(house: ApiHouse, query: str, **options: Any) -> HttpClient:
-    client = house.dial()
-    client.send(f"watch?{query}", **options)
-    house.settle()
-    return client
-
-
-def events(client: HttpClient) -> list[tuple[int, str, str]]:
-    """Revision, event and key of what was told since the last look."""
-    return [
-        (line["revision"], event["event"], event["key"]) for line in client.lines() for event in line.get("events", ())
-    ]
 
 
 def delete(house: ApiHouse, key: str) -> int:
@@ -411,10 +396,6 @@ class Reader:
 
 
 # ---- elections
-
-
-def leaders(client: HttpClient) -> list[str | None]:
-    return [line["leader"] and line["leader"]["value"] for line in client.lines() if line["type"] == "leader"]
 
 
 def observe(house: ApiHouse) -> HttpClient:

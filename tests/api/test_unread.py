@@ -5,12 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.api.harness import ApiHouse, HttpClient
-from tests.api.test_streams import events, watch
+from tests.api.streams import MIB, block_after_each_write, events, watch
 from znoded.api import lines
 from znoded.api import replay as past
 from znoded.api.backpressure import Unread
-
-MIB = 1024 * 1024
 
 
 @pytest.fixture
@@ -66,16 +64,6 @@ def test_who_began_to_read_a_line_keeps_no_copy_of_the_rest(house: ApiHouse) -> 
         block_after_each_write(client)
     house.put("/a", bytes(700_000))
     assert 700_000 < unread(house).total_bytes < MIB
-
-
-def block_after_each_write(client: HttpClient) -> None:
-    write = client.transport.write
-
-    def write_once(data: bytes) -> None:
-        write(data)
-        client.transport.block()
-
-    client.transport.write = write_once  # type: ignore[method-assign]
 
 
 def test_the_past_is_encoded_once_for_all_who_go_on_from_the_same_revision(

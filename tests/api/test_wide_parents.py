@@ -11,30 +11,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.api import test_locks
 from tests.api.harness import ApiHouse, HttpClient, b64
-from tests.api.test_streams import leaders
+from tests.api.streams import leaders
 from tests.tree.past import range_at
 from znoded.api import lock_operations, queues
 from znoded.api.queues import contender_of
 from znoded.http import reads as slices
-from znoded.tree.history import history
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.proposals import expire_session
 from znoded.tree.znode import czxid_of
 
 LOCK = "/l"
 Fields = dict[str, Any]
-
-
-@pytest.fixture
-def _all_wide(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every parent counts as wide, and a slice is short."""
-    monkeypatch.setattr(queues, "SHORT", 0)
-    monkeypatch.setattr(queues, "NARROW", 0)
-    monkeypatch.setattr(queues, "CHANGES", 2)
-    monkeypatch.setattr(slices, "SLICE", 2)
-    monkeypatch.setattr(history, "WIDE", 0)
 
 
 @pytest.fixture
@@ -276,27 +264,6 @@ def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose:
                 nodes = house.member.tree.nodes
                 assert holder == next((czxid_of(nodes[key.encode()]) for key in line(house)), None)
         assert told(house.done("lock/info", {"lock": LOCK})) == line(house)
-
-
-@pytest.mark.usefixtures("_all_wide")
-class TestLocksAreTheSame:
-    """What holds of locks, holds of them when all are wide."""
-
-    @pytest.fixture
-    def session(self, house: ApiHouse) -> str:
-        return house.session(40_000)
-
-    @pytest.fixture
-    def other(self, house: ApiHouse) -> str:
-        return house.session(40_000)
-
-    test_served = staticmethod(test_locks.test_those_who_wait_are_served_in_their_order)
-    test_given_up = staticmethod(test_locks.test_who_does_not_get_it_in_time_leaves_the_line)
-    test_expired = staticmethod(test_locks.test_a_session_that_ends_frees_its_locks_and_places)
-    test_taken_over = staticmethod(test_locks.test_a_repeated_attempt_takes_the_place_over)
-    test_deleted = staticmethod(test_locks.test_a_contender_that_somebody_deletes_hears_of_it)
-    test_recipes = staticmethod(test_locks.test_kazoo_and_curator_wait_for_a_lock_taken_here)
-    test_two_znodes = staticmethod(test_locks.test_who_has_two_znodes_in_line_is_told_once)
 
 
 # ---- ranges

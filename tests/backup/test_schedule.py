@@ -9,7 +9,8 @@ from urllib.request import urlopen
 import pyrage
 import pytest
 
-from tests.migrate.files.test_commands import connected
+from tests.backup.metrics import failures, metrics
+from tests.migrate.files.clients import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
@@ -27,16 +28,6 @@ def new_key(path):
 
 def stored(directory):
     return backups_among(path.name for path in directory.glob("*"))
-
-
-def metrics(server):
-    with urlopen(f"http://127.0.0.1:{server.admin_port}/metrics") as answer:
-        return answer.read()
-
-
-def failures(server):
-    lines = metrics(server).decode().splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith("znoded_backup_failures_total"))
 
 
 def test_encrypted_backups_are_rotated_verified_and_restored(tmp_path, start_server, capsys):

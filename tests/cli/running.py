@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import subprocess
 import sys
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
@@ -88,3 +89,13 @@ def connected(hosts: str, **options):
     finally:
         client.stop()
         client.close()
+
+
+def line_with(process, pattern):
+    """The first match in the lines that the process prints from now on."""
+    seen = []
+    for line in process.stdout:
+        if match := re.search(pattern, line):
+            return match
+        seen.append(line)
+    raise AssertionError("".join(seen) + process.stderr.read())

@@ -3,45 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterable
 from contextlib import aclosing
-from typing import Any
 
 import pytest
 from pytest_twisted import ensureDeferred
 from twisted.internet import reactor
 
 from tests.client.conftest import ApiCell
+from tests.client.tasks import Tasks
 from znoded.client import Client, Events
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client
 
 SESSIONS, ON_ONE_LOCK, WATCHES = 500, 100, 300
 TIMEOUT_S = 300.0
-
-
-class Tasks:
-    """`gather`, for either event loop."""
-
-    def __init__(self, client: Client, works: Iterable[Coroutine[Any, Any, Any]]) -> None:
-        self._works = list(works)
-        self._results: dict[int, Any] = {}
-        self._done = client.io.signal()
-        for number, work in enumerate(self._works):
-            client.io.spawn(self._run(number, work))
-
-    async def _run(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
-        try:
-            self._results[number] = await work
-        except Exception as error:
-            self._results[number] = error
-        if len(self._results) == len(self._works):
-            self._done.set()
-
-    async def results(self) -> list[Any]:
-        await self._done.wait()
-        assert not [result for result in self._results.values() if isinstance(result, Exception)]
-        return [result for _, result in sorted(self._results.items())]
 
 
 async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: int) -> None:

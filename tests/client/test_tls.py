@@ -13,7 +13,7 @@ from twisted.internet import reactor
 from twisted.internet.ssl import Certificate, optionsForClientTLS
 
 from tests.client.conftest import api_table
-from tests.client.test_many_tasks import Tasks
+from tests.client.tasks import Tasks
 from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ServerProcess, free_port
 from znoded.client import Client, Events

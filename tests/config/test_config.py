@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.config.loading import problems
 from tests.conftest import PEM
 from znoded import config as configuration
 from znoded.config import Config, ConfigError, Limits, load_toml, parse
@@ -24,13 +25,6 @@ from znoded.testing.certificates import make_certificates
 ROOT = Path(__file__).parents[2]
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 MEMBER = {"peer": "127.0.0.1:2888", "client": "127.0.0.1:2181"}
-
-
-def problems(table: dict[str, object]) -> dict[str, str]:
-    """Key -> message of everything that is wrong with `table`."""
-    with pytest.raises(ConfigError) as caught:
-        parse(table)
-    return {problem.key: problem.message for problem in caught.value.problems}
 
 
 @pytest.fixture

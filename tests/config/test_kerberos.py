@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.config.test_protections import CLUSTER, JAAS_FLAG, QUORUM_STORES, load, refused
+from tests.config.loading import CLUSTER, JAAS_FLAG, QUORUM_STORES, load, refused
 from znoded.config import kerberos
 from znoded.config.kerberos import KerberosConfig, parse_rules
 

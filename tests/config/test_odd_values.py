@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.config.test_config import problems
+from tests.config.loading import problems
 from znoded.config import ConfigError, load_toml, load_zoo_cfg
 from znoded.zab_raft.membership.server_lines import BadServers, parse_joining
 

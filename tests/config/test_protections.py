@@ -9,20 +9,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.config.deployments import AUTH, DIGEST_JAAS, lay_out, servers
-from tests.conftest import PEM
+from tests.config.deployments import AUTH, DIGEST_JAAS
+from tests.config.loading import CLUSTER, JAAS_FLAG, QUORUM_STORES, TLS, load, refused
 from znoded.access.auth import initial_identities
-from znoded.config import ConfigError, load_zoo_cfg
+from znoded.config import ConfigError
 from znoded.config.zoo_cfg import keys
 from znoded.config.zoo_cfg.shell import Script
 from znoded.tree.acl import SUPER
 
 REQUIRE = "-Dzookeeper.sessionRequireClientSASLAuth=true"
-TLS = "secureClientPort=2281\nssl.keyStore.location=HOME/both.pem\nssl.trustStore.location=HOME/both.pem\n"
-QUORUM_STORES = "ssl.quorum.keyStore.location=HOME/both.pem\nssl.quorum.trustStore.location=HOME/both.pem\n"
-BOTH_PEM = {"both.pem": PEM.format("CERTIFICATE") + PEM.format("PRIVATE KEY")}
-CLUSTER = servers("zk{}:2888:3888")
-JAAS_FLAG = {"java.env": "JVMFLAGS=-Djava.security.auth.login.config=jaas.conf"}
 
 #: What refuses the start, and what it needs around it to matter.
 LACKING = [
@@ -35,16 +30,6 @@ LACKING = [
     ("ssl.quorum.ocsp=true", f"{CLUSTER}sslQuorum=true\n{QUORUM_STORES}"),
     ("audit.impl.class=org.example.KafkaAudit", "audit.enable=true\n"),
 ]
-
-
-def load(directory: Path, text: str = "", files: dict[str, str] | None = None):
-    return load_zoo_cfg(lay_out(directory, f"clientPort=2181\n{text}", BOTH_PEM | (files or {})))
-
-
-def refused(directory: Path, text: str = "", files: dict[str, str] | None = None) -> list[str]:
-    with pytest.raises(ConfigError) as caught:
-        load(directory, text, files)
-    return [str(problem).replace(f"{directory}/", "") for problem in caught.value.problems]
 
 
 @pytest.mark.parametrize(("line", "context"), LACKING)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.config.deployments import DIGEST_JAAS
-from tests.config.test_protections import CLUSTER, JAAS_FLAG, QUORUM_STORES, TLS, load, refused
+from tests.config.loading import CLUSTER, JAAS_FLAG, QUORUM_STORES, TLS, load, refused
 from znoded.config import load_toml
 from znoded.config.toml_writing import to_toml
 

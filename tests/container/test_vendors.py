@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from tests.container.test_start import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
-from tests.container.test_start import root as root
+from tests.container.file_system import ANONYMOUS, NAMED, configured, mount, put_zookeeper_data
+from tests.container.file_system import root as root
 from tests.support.pki import Pki
 from znoded.container import ContainerError, start, user
 from znoded.container.variables import Variables

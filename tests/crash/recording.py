@@ -10,7 +10,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from tests.zab_raft.split_files import SplitFiles
+from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.increment import Portion
 
 
 class Operation(NamedTuple):
@@ -221,3 +225,20 @@ def _write(content: bytearray, offset: int, data: bytes) -> None:
     if len(content) < offset:
         content.extend(bytes(offset - len(content)))
     content[offset : offset + len(data)] = data
+
+
+def note_commits(patch: pytest.MonkeyPatch, files: RecordingFiles) -> None:
+    commit = Checkpoint._commit
+
+    def noted_commit(self: Checkpoint, group: list[Portion], index: int, term: int) -> None:
+        commit(self, group, index, term)
+        files.note_commit(f"{self.path}/data.mdb")
+
+    patch.setattr(Checkpoint, "_commit", noted_commit)
+
+
+def renumbered(operations: list[Operation]) -> list[Operation]:
+    """The operations with file numbers that a first recording did not use."""
+    return [
+        operation._replace(file=operation.file + 10**6) if operation.file else operation for operation in operations
+    ]

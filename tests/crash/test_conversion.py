@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.recording import Disk, RecordingFiles
-from tests.crash.test_every_cut import note_commits
+from tests.crash.recording import Disk, RecordingFiles, note_commits
 from tests.zab_raft.batches import batch_of
 from tests.zab_raft.journal import Journal
 from tests.zab_raft.members import JournalMember, commands_in

@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.recording import Disk, Operation, RecordingFiles
+from tests.crash.recording import Disk, Operation, RecordingFiles, note_commits, renumbered
 from tests.zab_raft.members import JournalMember, commands_in, commands_in_log
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.increment import Portion
 
 SEGMENT_BYTES = 1024
 
@@ -74,16 +73,6 @@ def live(recorded: Recording, member: JournalMember, life: int) -> None:
         if number in (3, 8):
             member.checkpoint()
     member.stop()
-
-
-def note_commits(patch: pytest.MonkeyPatch, files: RecordingFiles) -> None:
-    commit = Checkpoint._commit
-
-    def noted_commit(self: Checkpoint, group: list[Portion], index: int, term: int) -> None:
-        commit(self, group, index, term)
-        files.note_commit(f"{self.path}/data.mdb")
-
-    patch.setattr(Checkpoint, "_commit", noted_commit)
 
 
 @pytest.fixture
@@ -248,11 +237,4 @@ def synced(operations: list[Operation]) -> list[Operation]:
     folders = (".", "log", "state")
     return [Operation("sync", file=file) for file in files] + [
         Operation("sync_directory", path=path) for path in folders
-    ]
-
-
-def renumbered(operations: list[Operation]) -> list[Operation]:
-    """The operations with file numbers that a first recording did not use."""
-    return [
-        operation._replace(file=operation.file + 10**6) if operation.file else operation for operation in operations
     ]

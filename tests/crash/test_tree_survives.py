@@ -10,10 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.recording import Disk, RecordingFiles
-from tests.crash.test_every_cut import note_commits
+from tests.crash.recording import Disk, RecordingFiles, note_commits
 from tests.support.codec import CREATE, EPHEMERAL, MULTI, SET_DATA, create_body, multi_body, set_data_body
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.zab_raft.journal import StandaloneMachine
 from tests.zab_raft.members import standalone_replica
 from tests.zab_raft.pump import PumpReactor

@@ -11,7 +11,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import Logger, capturedLogs, formatEvent
 
-from tests.member.test_cluster_member import FollowingReplica
+from tests.member.follower import FollowingReplica
 from tests.process.twistd import FOREGROUND, client, command, loopback, running, word
 from tests.server.harness import House
 from tests.support.cluster_processes import CellProcesses

@@ -17,7 +17,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogEvent, globalLogPublisher
 
 from tests.cli.running import connected
-from tests.member.test_cluster_member import COUNTERS
+from tests.member.counters import COUNTERS
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_for_text

@@ -13,7 +13,7 @@ from kazoo.exceptions import UnimplementedError
 
 from tests.support.server_process import ServerProcess
 from tests.zab_raft.members import JournalMember
-from tests.zab_raft.test_replica import GatedFiles
+from tests.zab_raft.split_files import GatedFiles
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.replica.replica import STOP_TIMEOUT_S
 from znoded.zab_raft.storage.directory import DataDirectory

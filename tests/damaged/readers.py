@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import PBES
 
 from tests.damaged import stores
 from tests.migrate import zookeeper_files as files
-from tests.migrate.files.test_properties import ACLS, PATHS, dump, snappy, valid_history
+from tests.migrate.files.histories import ACLS, PATHS, dump, snappy, valid_history
 from tests.replay.generator import Generator
 from tests.support.pki import PASSWORD, Pki
 from znoded.backup.store import BackupError

@@ -5,32 +5,18 @@ from __future__ import annotations
 import json
 import shutil
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from kazoo.client import KazooClient
 
+from tests.backup.clients import TIMEOUT_S, connected, token
 from tests.docs.shell_blocks import ShellBlocks
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 
 TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cell]\nheartbeat_ms = 50\nelection_ms = 500\n'
-TIMEOUT_S = 60
 
 pytestmark = pytest.mark.slow
-
-
-@contextmanager
-def connected(addresses: str) -> Iterator[KazooClient]:
-    client = KazooClient(addresses, timeout=40, connection_retry={"max_tries": -1, "max_delay": 0.2})
-    client.start(TIMEOUT_S)
-    try:
-        yield client
-    finally:
-        client.stop()
-        client.close()
 
 
 def at(member: ServerProcess, backups: Path) -> dict[str, object]:
@@ -40,10 +26,6 @@ def at(member: ServerProcess, backups: Path) -> dict[str, object]:
         "127.0.0.1:8080": f"127.0.0.1:{member.admin_port}",
         "PASSWORD": "test",
     }
-
-
-def token(client: KazooClient) -> int:
-    return client.retry(client.create, "/lock-", sequence=True, include_data=True)[1].czxid
 
 
 def lose_all_disks(cell: CellProcesses) -> None:

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from tests.layout import LAYERS, LIBRARIES, SOURCES
 from tests.support.server_process import ROOT
-from tests.test_layout import LAYERS, LIBRARIES, SOURCES
 
 DOCS = ROOT / "docs"
 PAGES = {"index.md", *(str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md"))}

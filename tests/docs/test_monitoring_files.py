@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from tests.layout import leads_somewhere
 from tests.support.server_process import ROOT
-from tests.test_layout import leads_somewhere
 
 
 @pytest.mark.parametrize(

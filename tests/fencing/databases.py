@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.interop.conftest import Parts
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
@@ -21,6 +23,28 @@ from tests.support.waiting import wait_until
 HOST = "127.0.0.1"
 POSTGRES_USER = "postgres"  # PostgreSQL refuses to run as root
 POSTGRES_PROGRAMS = "/usr/lib/postgresql/*/bin/initdb"
+#: Each is another object, and none is SQL or a placeholder.
+NAMES = [
+    "a",
+    "A",
+    "a ",
+    "á",
+    "",
+    "'",
+    "''",
+    "\\",
+    "\\'; --",
+    "%s",
+    "%",
+    "?",
+    ":a",
+    "$1",
+    "$$",
+    "/*",
+    "😀",
+    "😁",
+    "é" * 1024,
+]
 
 
 @dataclass(frozen=True)
@@ -152,3 +176,9 @@ def mariadb(parts: Parts) -> Iterator[Database]:
         finally:
             server.kill()
             server.wait()
+
+
+def only(*kinds: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize(
+        "kind", [pytest.param(kind, marks=[] if kind == "sqlite" else [pytest.mark.interop]) for kind in kinds]
+    )

@@ -15,7 +15,7 @@ from itertools import count
 from typing import Any
 
 from tests.fencing.resources import GuardedNumber, PlainNumber, require
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.tree.world import EPHEMERAL_SEQUENTIAL, START_MS, Client, World, create, delete
 from znoded.fencing import StaleToken
 from znoded.recipes.names import Queue, own, prefixes

@@ -13,8 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.fencing.databases import execute
-from tests.fencing.test_sql import NAMES, only
+from tests.fencing.databases import NAMES, execute, only
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
 
 Text = enum.Enum("Text", {"JOB": "its value"}, type=str)

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.fencing.databases import Database, execute, sqlite
+from tests.fencing.databases import NAMES, Database, execute, only, sqlite
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
 
 
@@ -24,12 +24,6 @@ from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
 )
 def kind(request: pytest.FixtureRequest) -> str:
     return request.param
-
-
-def only(*kinds: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize(
-        "kind", [pytest.param(kind, marks=[] if kind == "sqlite" else [pytest.mark.interop]) for kind in kinds]
-    )
 
 
 @pytest.fixture
@@ -247,30 +241,6 @@ def test_what_has_no_name_is_no_object(guard: FencingGuard, connection: Any) -> 
     with pytest.raises(Exception, match="(?i)null"):
         guard.check(connection, None, 9)  # type: ignore[arg-type]
     connection.rollback()
-
-
-#: Each is another object, and none is SQL or a placeholder.
-NAMES = [
-    "a",
-    "A",
-    "a ",
-    "á",
-    "",
-    "'",
-    "''",
-    "\\",
-    "\\'; --",
-    "%s",
-    "%",
-    "?",
-    ":a",
-    "$1",
-    "$$",
-    "/*",
-    "😀",
-    "😁",
-    "é" * 1024,
-]
 
 
 @pytest.mark.parametrize("name", [7, uuid.UUID(int=7)])

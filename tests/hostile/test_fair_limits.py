@@ -6,8 +6,7 @@ from twisted.web.resource import Resource
 from twisted.web.test.requesthelper import DummyChannel
 
 from tests.jute.factory import i4, i8, multi, request, string, strings
-from tests.server.harness import OPEN_ACL, House, close, create, exists, ping, set_data
-from tests.server.test_slow_clients import narrow
+from tests.server.harness import OPEN_ACL, House, close, create, exists, narrow, ping, set_data
 from znoded.jute.ops import Op
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import LINES_PER_SUBJECT, TEXT_CHARACTERS, printable

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.member.test_cluster_member import FollowersHouse
+from tests.member.follower import FollowersHouse
 from tests.server.harness import Client, House, create, get_children, get_data, ping, set_data
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S

@@ -11,9 +11,9 @@ from urllib.request import urlopen
 import boto3
 import pytest
 
-from tests.backup.test_schedule import failures
+from tests.backup.metrics import failures
 from tests.docs.shell_blocks import ShellBlocks
-from tests.migrate.files.test_commands import connected
+from tests.migrate.files.clients import connected
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.backup import s3

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.jute.cases import CASES
 from tests.jute.factory import i4
 from tests.jute.strategies import ALL_RECORDS, any_record
-from tests.jute.test_records_on_the_wire import CASES
 from znoded.jute.fields import Record
 from znoded.jute.frames import FrameSplitter, FrameTooLong
 from znoded.jute.primitives import JuteError, Reader

@@ -7,8 +7,8 @@ import tracemalloc
 import pytest
 
 from tests.jute import factory
+from tests.jute.cases import CASES
 from tests.jute.factory import acl, i4, i8, multi, stat, string, strings, vector
-from tests.jute.test_records_on_the_wire import CASES
 from znoded.jute.fields import Record
 from znoded.jute.frames import FrameSplitter, FrameTooLong
 from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.server.delivery.test_history import Written
-from tests.tree.test_checkpoint_tables import Checkpoint as Tables
-from tests.tree.test_checkpoint_tables import state, use_everything
+from tests.server.delivery.written import Written
+from tests.tree.tables import Checkpoint as Tables
+from tests.tree.tables import state, use_everything
 from tests.tree.world import World
 from tests.zab_raft.damage import flip_text
 from znoded.tree.history.segment import LOOSE_TABLES, find_damage

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.tree.world import Client, World
-from tests.zab_raft.membership.test_members import THREE, member
+from tests.zab_raft.membership.samples import THREE, member
 from znoded.config import parse
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode

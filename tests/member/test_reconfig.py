@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.zab_raft.replica import cell as cells
 from tests.zab_raft.replica.cell import Cell
 from znoded.feature_level import Level

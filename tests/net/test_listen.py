@@ -15,20 +15,10 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.tcp import Port
 from twisted.internet.testing import MemoryReactorClock
 
+from tests.net.sockets import needs_ipv6
 from tests.support.server_process import free_port
 from znoded.net.http.hosts import is_known
 from znoded.net.listen import BACKLOG, NAME_TIMEOUT_S, listen, listen_all
-
-
-def has_ipv6() -> bool:
-    try:
-        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
-    except OSError:
-        return False
-    return True
-
-
-needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6 loopback")
 
 
 class Network(MemoryReactorClock):

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.net.test_listen import needs_ipv6
-from tests.net.tls.test_contexts import Authority
+from tests.net.sockets import needs_ipv6
+from tests.net.tls.certificates import Authority
 from tests.process.twistd import FOREGROUND, TIMEOUT_S, client, command, loopback, running
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until

@@ -7,7 +7,7 @@ import socket
 import weakref
 from contextlib import ExitStack
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 from twisted.internet import unix
@@ -17,10 +17,10 @@ from twisted.internet.tcp import Port
 from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 
+from tests.net.sockets import connected, port_of
 from tests.server.harness import House
 from znoded.net import polling
 from znoded.net.listen import Listener
-from znoded.net.polled_transport import PolledServer
 from znoded.net.polling import SocketPoller
 from znoded.server.connection import ClientConnection
 from znoded.server.listeners import Ports
@@ -30,12 +30,6 @@ def is_polled(port: Port) -> bool:
     before = port.doRead
     SocketPoller(MemoryReactorClock(), lambda received: None).take_over(port)
     return port.doRead != before
-
-
-def port_of(house: House, listener: socket.socket, factory: object) -> Any:
-    port = Port(0, factory, reactor=house.clock)
-    port.socket, port.addressFamily, port.connected = listener, listener.family, True
-    return port
 
 
 def test_a_port_for_tcp_is() -> None:
@@ -82,23 +76,6 @@ def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> Non
     for client in clients:
         client.close()
     poller.stop()
-
-
-def connected(house: House) -> tuple[socket.socket, PolledServer]:
-    """A client, and the transport of its connection."""
-    client = socket.socket()
-    made: list[ClientConnection] = []
-
-    def make(_address: None) -> ClientConnection:
-        made.append(ClientConnection(house.member.connections))
-        return made[0]
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.setblocking(False)
-        port = port_of(house, listener, SimpleNamespace(buildProtocol=make))
-        client.connect(listener.getsockname())
-        house.member.poller._accept(port, lambda: None)
-    return client, cast(PolledServer, made.pop().transport)
 
 
 def test_one_that_sent_everything_is_closed_without_the_reactors_writers() -> None:

@@ -15,7 +15,7 @@ import pytest
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
-from tests.net.test_listen import needs_ipv6
+from tests.net.sockets import needs_ipv6
 from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback, running, word
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until

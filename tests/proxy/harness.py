@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from twisted.internet.defer import fail, succeed
@@ -16,9 +17,14 @@ from znoded.daemon.proxy import assemble_proxy
 from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.link import Route
 from znoded.proxy.upstream import Upstream
+from znoded.tree.proposals import new_roster
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.peers.wire import FrameKind
 
 STEP_S = 0.025
+A, B, C, D, TUNNEL = "a:1", "b:1", "c:1", "d:1", "tunnel:1"
+MB = 1_000_000
 
 
 class Log(HandReplica):
@@ -154,3 +160,40 @@ def _send(clients, frame):
     for client in clients:
         if not client.is_closed:
             client.send(frame)
+
+
+def set_members(net, server, *addresses):
+    """One server answers for all of them."""
+    roster = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
+    state = server.member.state
+    state.config = replace(state.config, cell=replace(state.config.cell, members=roster.by_number))
+    server.member.backend.propose([new_roster(0, roster.encode(), roster.text.encode())])
+    net.wait(1.5)
+
+
+def cluster(net, *addresses):
+    server = net.server(*addresses, TUNNEL)
+    set_members(net, server, *addresses)
+    return server
+
+
+class Wire(Transport):
+    """Delivers `budget_bytes`, and is full as a socket is."""
+
+    budget_bytes = 0
+
+    def write(self, data):
+        super().write(data)
+        if self.io.tell() > 65_536 and self.producer is not None:
+            self.block()
+
+    def take(self):
+        data, self.budget_bytes = self.value(), max(0, self.budget_bytes)
+        taken, rest = data[: self.budget_bytes], data[self.budget_bytes :]
+        if taken:
+            self.budget_bytes -= len(taken)
+            self.clear()
+            self.io.write(rest)
+            if not rest and self.producer is not None:
+                self.unblock()
+        return taken

@@ -1,35 +1,15 @@
 """A proxy while the members of its cluster change."""
 
-from dataclasses import replace
-
 import pytest
 
+from tests.proxy.harness import TUNNEL, A, B, C, D, cluster, set_members
 from tests.server.harness import Client, create
 from znoded.cli.cluster.cluster_view import ProxyView
 from znoded.cli.cluster.status import _print_proxies
 from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed import wire
-from znoded.tree.proposals import new_roster
-from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.server_lines import Member, Role
 
-A, B, C, D, TUNNEL = "a:1", "b:1", "c:1", "d:1", "tunnel:1"
 SINGLE = "it has a single upstream left"
-
-
-def set_members(net, server, *addresses):
-    """One server answers for all of them."""
-    roster = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
-    state = server.member.state
-    state.config = replace(state.config, cell=replace(state.config.cell, members=roster.by_number))
-    server.member.backend.propose([new_roster(0, roster.encode(), roster.text.encode())])
-    net.wait(1.5)
-
-
-def cluster(net, *addresses):
-    server = net.server(*addresses, TUNNEL)
-    set_members(net, server, *addresses)
-    return server
 
 
 def stop(net, proxy, *addresses):

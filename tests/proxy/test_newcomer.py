@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.running import connected
-from tests.proxy.test_membership import A, B, cluster, set_members
+from tests.proxy.harness import A, B, cluster, set_members
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until

@@ -16,8 +16,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_until
-from tests.tenants.harness import identity
-from tests.tenants.test_in_a_cluster import is_watch_refused
+from tests.tenants.harness import identity, is_watch_refused
 from znoded.command import main
 
 pytestmark = pytest.mark.slow

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.proxy.test_slow_links import MB, link  # noqa: F401
+from tests.proxy.harness import MB
 from tests.server.harness import create, exists, ping
 from znoded.proxy.feed import wire
 from znoded.proxy.report_link import LINGER_S
@@ -16,7 +16,7 @@ def open_pipes(net):
 
 
 @pytest.mark.parametrize("is_from_proxy", [False, True])
-def test_a_short_session_stays_connected_while_large_writes_cross_a_slow_link(net, link, is_from_proxy):  # noqa: F811
+def test_a_short_session_stays_connected_while_large_writes_cross_a_slow_link(net, link, is_from_proxy):
     server, proxy = net.server(A), net.proxy(A, **LONG_LAG)
     site = proxy if is_from_proxy else server
     idle, writer = proxy.client(4_000), site.client(40_000)

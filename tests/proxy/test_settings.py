@@ -6,8 +6,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.api.harness import HttpClient
-from tests.server.harness import create, get_data
-from tests.server.test_client_metrics import auth
+from tests.server.harness import auth, create, get_data
 from znoded.api.site import ApiSite
 from znoded.config.schema import MIB
 from znoded.daemon.native_api import api_backend

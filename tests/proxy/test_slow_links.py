@@ -2,65 +2,10 @@
 
 import pytest
 
-from tests.proxy import harness
-from tests.server.harness import Transport, create, set_data
+from tests.proxy.harness import MB
+from tests.server.harness import create, set_data
 
 A, B = "a:1", "b:1"
-MB = 1_000_000
-
-
-class Wire(Transport):
-    """Delivers `budget_bytes`, and is full as a socket is."""
-
-    budget_bytes = 0
-
-    def write(self, data):
-        super().write(data)
-        if self.io.tell() > 65_536 and self.producer is not None:
-            self.block()
-
-    def take(self):
-        data, self.budget_bytes = self.value(), max(0, self.budget_bytes)
-        taken, rest = data[: self.budget_bytes], data[self.budget_bytes :]
-        if taken:
-            self.budget_bytes -= len(taken)
-            self.clear()
-            self.io.write(rest)
-            if not rest and self.producer is not None:
-                self.unblock()
-        return taken
-
-
-@pytest.fixture
-def link(net, monkeypatch):
-    """Set `link.step_bytes`, which each connection moves in a step of the clock."""
-
-    class SlowPipe(harness.Pipe):
-        step_bytes = MB
-
-        def __init__(self, proxy_end, upstream_end):
-            self.is_lost = False
-            self.proxy_end, self.upstream_end = proxy_end, upstream_end
-            self._filled_s = None
-            upstream_end.makeConnection(Wire())
-            proxy_end.makeConnection(Wire())
-
-        def pump(self):
-            ends, has_moved = (self.proxy_end, self.upstream_end), False
-            if self._filled_s != net.clock.seconds():
-                self._filled_s = net.clock.seconds()
-                for end in ends:
-                    end.transport.budget_bytes = self.step_bytes
-            for source, target in ends, ends[::-1]:
-                if any(end.transport.disconnecting for end in ends):
-                    self.lose()
-                elif data := source.transport.take():
-                    has_moved = True
-                    target.dataReceived(data)
-            return has_moved
-
-    monkeypatch.setattr(harness, "Pipe", SlowPipe)
-    return SlowPipe
 
 
 def wait_until(net, condition):

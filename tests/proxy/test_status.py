@@ -16,6 +16,7 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.cli.running import Znoded, connected
+from tests.proxy.words import word
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ROOT, ServerProcess, free_port
@@ -38,12 +39,6 @@ def ask(server, path, method="GET", **headers):
             return 0, ""
         answer = connection.getresponse()
         return answer.status, answer.read().decode()
-
-
-def word(server, text):
-    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as connection:
-        connection.sendall(text.encode())
-        return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
 
 
 def metrics(server):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.server.harness import Client, create, get_data, set_data
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from znoded.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.proxy.feed import wire

@@ -17,12 +17,15 @@ from znoded.feature_level import CURRENT
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
 from znoded.server.connection import ClientConnection
+from znoded.server.requests.read_gate import ReadGate
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
 
 OPEN_ACL = i4(1) + i4(31) + string(b"world") + string(b"anyone")
+#: What is written in one go and fills a narrow socket.
+SOCKET_BYTES = 200_000
 
 
 class HandReplica:
@@ -271,3 +274,40 @@ def ping() -> bytes:
 def close(xid: int) -> bytes:
     """A closeSession request."""
     return request(xid, Op.CLOSE_SESSION)
+
+
+class GatedHouse(House):
+    """A member whose reads wait until the test confirms them."""
+
+    def __init__(self, **keys: Any) -> None:
+        super().__init__(**keys)
+        self.rounds: list[Callable[[bool], None]] = []
+        self.member.gate = self.member.pipeline._gate = self.member.handshake._gate = ReadGate(
+            self.clock,
+            self.member.pipeline.serve,
+            self.rounds.append,
+            lambda: None,
+            self.member.config.batch_delays,
+        )
+
+    def confirm(self) -> None:
+        """All that has been asked so far."""
+        rounds, self.rounds[:] = list(self.rounds), []
+        for answer in rounds:
+            answer(True)
+
+
+def auth(scheme: bytes, secret: bytes) -> bytes:
+    return request(-4, Op.AUTH, i4(0), string(scheme), string(secret))
+
+
+def narrow(client: Client) -> None:
+    """From now on each large piece of answers fills the socket."""
+    write = client.transport.write
+
+    def write_and_block(data: bytes) -> None:
+        write(data)
+        if len(data) > SOCKET_BYTES:
+            client.transport.block()
+
+    client.transport.write = write_and_block  # type: ignore[method-assign]

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.jute.factory import i4, request, string
-from tests.member.test_cluster_member import FollowersHouse
-from tests.server.harness import House, close, create, get_children, get_data, ping, set_data
-from znoded.jute.ops import Op
+from tests.member.follower import FollowersHouse
+from tests.server.harness import House, auth, close, create, get_children, get_data, ping, set_data
 from znoded.metrics.metric import monitor_values
 from znoded.server.delivery import delivery
 
@@ -59,10 +57,6 @@ def test_watches_count_until_they_fire_and_their_delay_begins_at_the_write(monke
     second.send(get_children(3, b"/", watch=True))
     second.drop()
     assert monitor(house)["watch_count"] == 1
-
-
-def auth(scheme: bytes, secret: bytes) -> bytes:
-    return request(-4, Op.AUTH, i4(0), string(scheme), string(secret))
 
 
 @pytest.mark.parametrize(

@@ -5,14 +5,22 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import Client, House, create, exists, get_children, get_data, ping, set_data
-from tests.server.requests.test_read_gate import GatedHouse
+from tests.server.harness import (
+    Client,
+    GatedHouse,
+    House,
+    create,
+    exists,
+    get_children,
+    get_data,
+    narrow,
+    ping,
+    set_data,
+)
 from znoded.jute.ops import Op
 from znoded.tree.proposals import expire_session
 
 BIG = b"x" * 1_000_000
-#: What is written in one go and fills a narrow socket.
-SOCKET_BYTES = 200_000
 ALL_CHILDREN = request(3, Op.GET_ALL_CHILDREN_NUMBER, string(b"/"))
 
 
@@ -30,18 +38,6 @@ def make_nodes(house: House, client: Client) -> None:
     client.send(create(900, b"/a"), create(901, b"/big", BIG))
     house.replica.commit()
     client.replies()
-
-
-def narrow(client: Client) -> None:
-    """From now on each large piece of answers fills the socket."""
-    write = client.transport.write
-
-    def write_and_block(data: bytes) -> None:
-        write(data)
-        if len(data) > SOCKET_BYTES:
-            client.transport.block()
-
-    client.transport.write = write_and_block  # type: ignore[method-assign]
 
 
 def test_one_that_goes_on_reading_may_still_be_told_events() -> None:

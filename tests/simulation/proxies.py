@@ -12,7 +12,7 @@ from tests.simulation.pipes import Direction
 from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.proxy_witness import ProxyWitness
 from tests.simulation.world import Process
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.zab_raft.core.history import require
 from znoded.feature_level import CURRENT
 

@@ -41,7 +41,7 @@ from tests.simulation.trouble import Trouble
 from tests.simulation.versions import Versions
 from tests.simulation.world import Process, World
 from tests.simulation.write_order import WriteOrder, asked_in
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.zab_raft.core.history import Violation, require
 from tests.zab_raft.replica.hand_over import hand_over
 from znoded.config import Config

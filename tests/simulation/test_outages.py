@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.calm import SEED, Calm
 from tests.simulation.laws import simulated
 from tests.simulation.outages import FAULTS, SCOPES, Outages
-from tests.simulation.test_connected import SEED, Calm
 from tests.simulation.trouble import Trouble
 
 

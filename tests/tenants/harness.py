@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from kazoo.exceptions import QuotaExceededError
+
 from tests.api.harness import ApiHouse
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, create, set_data
@@ -40,3 +42,12 @@ class TenantHouse(ApiHouse):
     def policy(self, name: bytes = b"t", **fields: Any) -> None:
         path = POLICIES + b"/" + name
         self.write((set_data if path in self.member.tree.nodes else create)(1, path, json.dumps(fields).encode()))
+
+
+def is_watch_refused(client, path):
+    try:
+        client.exists(path, watch=lambda _event: None)
+    except QuotaExceededError:
+        return True
+    client.delete(client.create(path))  # which uses the watch up
+    return False

@@ -10,21 +10,12 @@ from kazoo.exceptions import BadArgumentsError, NoAuthError, QuotaExceededError
 from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-from tests.tenants.harness import identity
-from tests.tree.test_tenant_policy import PEM
+from tests.tenants.harness import identity, is_watch_refused
+from tests.tree.tenants import PEM
 
 pytestmark = pytest.mark.slow
 
 APP = {"auth_data": [("digest", "app:pw")]}
-
-
-def is_watch_refused(client, path):
-    try:
-        client.exists(path, watch=lambda _event: None)
-    except QuotaExceededError:
-        return True
-    client.delete(client.create(path))  # which uses the watch up
-    return False
 
 
 def test_a_policy_holds_at_every_member(tmp_path):

@@ -12,7 +12,7 @@ from tests.jute.factory import i4, i8, multi, request, string, strings
 from tests.server.harness import create, exists, get_data, ping, set_data
 from tests.support.server_process import ROOT
 from tests.tenants.harness import POLICIES, TenantHouse
-from tests.tree.test_tenant_policy import PEM
+from tests.tree.tenants import PEM
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.status.prometheus import MetricCollector

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import Client, World
 from znoded.tree.history.history import History
 from znoded.tree.options import TreeOptions

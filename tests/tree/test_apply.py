@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.jute.factory import i4, i8, string, vector
-from tests.tree.test_checkpoint_tables import state, use_everything
+from tests.tree.tables import state, use_everything
 from tests.tree.world import Client, World, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op

@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, check, create, delete
 from znoded.jute.primitives import encode_strings
 from znoded.tree import child_lists

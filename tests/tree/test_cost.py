@@ -12,10 +12,9 @@ from functools import cache, partial
 
 import pytest
 
-from tests.tree.test_keyspace import set_limit
-from tests.tree.test_moves import step
-from tests.tree.test_reads import exists, get_children, get_children2, get_data
-from tests.tree.test_tenants import text
+from tests.tree.moves import step
+from tests.tree.reading import exists, get_children, get_children2, get_data
+from tests.tree.tenants import text
 from tests.tree.work import count_tables, work_of
 from tests.tree.world import (
     EPHEMERAL_SEQUENTIAL,
@@ -29,6 +28,7 @@ from tests.tree.world import (
     create_ttl,
     delete,
     set_data,
+    set_limit,
 )
 from znoded.feature_level import CURRENT, Level
 from znoded.jute import multi, txns

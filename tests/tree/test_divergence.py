@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.tree.test_checkpoint_tables import Checkpoint, use_everything
+from tests.tree.tables import Checkpoint, use_everything
 from tests.tree.world import SECRET, World, world
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode

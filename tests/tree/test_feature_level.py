@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, i8, string
+from tests.tree.tables import loaded
 from tests.tree.world import SECRET, Client, World
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
@@ -13,18 +14,11 @@ from znoded.tree.commands import NEW_TERM, encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tables import META
-from znoded.tree.tree import Tree
 
 #: A NEW_TERM of a later level, whose options have another layout.
 LATER_TERM = encode_command(
     1, 0, 0, 0, NEW_TERM, b"", i8(2) + string(b"") + string(b"?") + i4(CURRENT + 1) + string(b"7.1.0")
 )
-
-
-def loaded(changes: dict[bytes, dict[bytes, bytes | None]]) -> Tree:
-    tree = Tree()
-    tree.load(lambda table: [(key, value) for key, value in changes.get(table, {}).items() if value is not None])
-    return tree
 
 
 def test_the_level_rises_with_a_term_is_stored_and_never_falls(house: World) -> None:

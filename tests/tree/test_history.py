@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from tests.tree.past import MIB, kept, store, value_at
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import (
     CHANGED,
     CHILDREN,

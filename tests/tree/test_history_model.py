@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from tests.tree.past import range_at
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import CHILDREN, EPHEMERAL, Client, World, create, delete, set_data, world
 from znoded.jute.fields import Record
 from znoded.jute.ops import Op, Perm

@@ -6,10 +6,9 @@ import random
 
 import pytest
 
-from tests.tree.test_keyspace import set_limit
-from tests.tree.test_moves import freeze, step
-from tests.tree.test_tenants import text, user
-from tests.tree.world import EPHEMERAL, OPEN, World, check, create, delete, only, set_data, world
+from tests.tree.moves import freeze, step
+from tests.tree.tenants import text, user
+from tests.tree.world import EPHEMERAL, OPEN, World, check, create, delete, only, set_data, set_limit, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_int
 from znoded.jute.records import Acl

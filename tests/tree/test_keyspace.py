@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tree.test_checkpoint_tables import use_everything
-from tests.tree.test_feature_level import loaded
-from tests.tree.world import EPHEMERAL, OPEN, SECRET, Client, World, only
-from znoded.feature_level import CURRENT
+from tests.tree.tables import loaded, use_everything
+from tests.tree.world import EPHEMERAL, OPEN, Client, World, only, set_limit
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, DeleteRequest
 from znoded.tree import keyspace, memory
 from znoded.tree.options import TreeOptions
-from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
 
 FULL = ErrorCode.QUOTA_EXCEEDED
 NODE_BYTES = 72
-
-
-def set_limit(house: World, limit_bytes: int | None) -> None:
-    assert house.apply(new_term(1, 1, SECRET, TreeOptions(keyspace_bytes=limit_bytes), CURRENT)) == (0, b"")
 
 
 def test_the_count_is_right_after_every_kind_of_command(house: World) -> None:

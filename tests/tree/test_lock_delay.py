@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.support.effort import no_more_work_than
-from tests.tree.test_checkpoint_tables import Checkpoint, state
+from tests.tree.tables import Checkpoint, state
 from tests.tree.world import (
     CHILDREN,
     CREATED,

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.tree.past import kept, store
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import EPHEMERAL, World, world
 from znoded.feature_level import CURRENT, UpgradeNeeded
 from znoded.jute.ops import Perm

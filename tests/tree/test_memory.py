@@ -6,7 +6,7 @@ import tracemalloc
 
 import pytest
 
-from tests.tree.test_feature_level import loaded
+from tests.tree.tables import loaded
 from tests.tree.world import EPHEMERAL, OPEN, SECRET, World, only
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode

@@ -13,7 +13,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from tests.tree.test_checkpoint_tables import Checkpoint, state
+from tests.tree.tables import Checkpoint, state
 from tests.tree.world import OPEN, Client, World, check, create, delete, set_data, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.tree.test_feature_level import loaded
-from tests.tree.test_keyspace import set_limit
-from tests.tree.test_tenants import POLICY, onboard, usage, user
+from tests.tree.moves import MOVE, freeze, load, purge, receive, step, surveyed
+from tests.tree.tables import loaded
+from tests.tree.tenants import POLICY, onboard, usage, user
 from tests.tree.world import (
     CHILDREN,
     EPHEMERAL,
@@ -23,6 +23,7 @@ from tests.tree.world import (
     create,
     only,
     set_data,
+    set_limit,
 )
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
@@ -44,12 +45,10 @@ from znoded.tree.moves.commands import (
     RECEIVE,
     RELEASE,
     THAW,
-    Step,
     end_sessions,
-    step_command,
     why_no_moves,
 )
-from znoded.tree.moves.copy import Item, Manifest, holders, purge_batch
+from znoded.tree.moves.copy import Item, Manifest, holders
 from znoded.tree.moves.state import NOTICES, Phase, TenantState, roots_of, tenant_of
 from znoded.tree.proposals import attach_session, new_term
 from znoded.tree.sweep import sweep_candidates
@@ -58,48 +57,7 @@ from znoded.tree.txn_records import Kind, TxnOp, TxnRequest
 from znoded.tree.znode import new_stat
 
 FROZEN, STALE, BAD = ErrorCode.NOT_READ_ONLY, ErrorCode.BAD_VERSION, ErrorCode.BAD_ARGUMENTS
-MOVE = 7
 QUOTA, DELAY = b"/zookeeper/quota/t", b"/zookeeper/lock_delay/t"
-
-
-def step(house: World, op: int, **fields: object) -> int:
-    """A step of the tenant's present move, unless the fields say otherwise."""
-    placement = house.tree.moves.of(b"t")
-    made = Step(b"t", placement.move_id, placement.generation)._replace(**fields)
-    return house.apply(step_command(house.now_ms, 1, op, made))[0]
-
-
-def surveyed(house: World) -> Manifest:
-    manifest = Manifest(house.tree, b"t")
-    for _ in manifest.survey():
-        pass
-    return manifest
-
-
-def freeze(house: World, move_id: int = MOVE) -> None:
-    assert step(house, FREEZE, move_id=move_id, number=house.tree.moves.of(b"t").generation + 1) == 0
-
-
-def receive(source: World, target: World) -> int:
-    here, count = source.tree.moves.of(b"t"), len(surveyed(source).paths)
-    fields = {"move_id": here.move_id, "generation": here.generation + 1, "number": count}
-    return step(target, RECEIVE, zxid=source.tree.zxid, lead=source.tree.jumps.lead, **fields)
-
-
-def load(source: World, target: World) -> None:
-    manifest = surveyed(source)
-    while (first := target.tree.moves.of(b"t").loaded) < len(manifest.paths):
-        assert step(target, LOAD, number=first, payload=manifest.piece(first)[0]) == 0
-    assert surveyed(target).checksum == manifest.checksum
-
-
-def purge(house: World) -> int:
-    """The number of commands that it took."""
-    count = 0
-    while house.tree.moves.of(b"t").is_unfinished:
-        assert step(house, PURGE, payload=encode_strings(purge_batch(house.tree, b"t"))) == 0
-        count += 1
-    return count
 
 
 def move(source: World, target: World, move_id: int = MOVE) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.jute.factory import i8, string
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.tree.world import World
 from znoded.jute.errors import ErrorCode
 from znoded.tree import commands

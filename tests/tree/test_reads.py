@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import random
-from functools import partial
 
 import pytest
 
 from tests.jute.factory import i4, multi, string, strings
+from tests.tree.reading import exists, get_children, get_children2, get_data
 from tests.tree.world import EPHEMERAL, OPEN, Client, World, only, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiReadRequest
@@ -21,13 +21,6 @@ NOBODY = ((b"ip", b"127.0.0.1"),)
 NO_NODE, NO_AUTH = ErrorCode.NO_NODE, ErrorCode.NO_AUTH
 
 
-def joined(op, tree, path, identities):
-    err, body, stat = reads.read(tree, op, path, identities)
-    return err, body + stat
-
-
-get_data, exists = partial(joined, Op.GET_DATA), partial(joined, Op.EXISTS)
-get_children, get_children2 = partial(joined, Op.GET_CHILDREN), partial(joined, Op.GET_CHILDREN2)
 ALL_READS = [
     get_data,
     exists,

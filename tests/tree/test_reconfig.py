@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, i8, string
-from tests.tree.test_checkpoint_tables import Checkpoint, state
+from tests.tree.tables import Checkpoint, state
 from tests.tree.world import CHANGED, Client, World, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm

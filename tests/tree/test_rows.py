@@ -1,7 +1,7 @@
 """The copy of a tree that a proxy starts from."""
 
 from tests.tree.past import MIB, kept, store, value_at
-from tests.tree.test_checkpoint_tables import Checkpoint, state
+from tests.tree.tables import Checkpoint, state
 from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, world
 from znoded.jute.ops import Op, Perm
 from znoded.tree import reads

@@ -7,7 +7,7 @@ import hmac
 import pytest
 
 from tests.jute.factory import i4, i8, string
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import CHILDREN, DELETED, EPHEMERAL, SECRET, Client, World
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op

@@ -2,9 +2,8 @@
 
 import pytest
 
-from tests.tree.test_keyspace import set_limit
-from tests.tree.test_tenants import FULL, POLICY, onboard, text, usage
-from tests.tree.world import check, create, delete
+from tests.tree.tenants import FULL, POLICY, onboard, text, usage
+from tests.tree.world import check, create, delete, set_limit
 from znoded.feature_level import Level
 from znoded.jute.records import Acl
 from znoded.tree import memory

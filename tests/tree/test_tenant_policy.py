@@ -7,11 +7,10 @@ import json
 
 import pytest
 
+from tests.tree.tenants import PEM
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, parse_policy
 from znoded.tree.tenants.scanner import find_secret
 
-# Put together here, so that no scanner takes this file for a leak.
-PEM = b"-----BEGIN %sPRIVATE " + b"KEY-----\nMIIE"
 SECRETS = [
     *(("private key", PEM % kind) for kind in (b"", b"RSA ", b"EC ", b"OPENSSH ", b"ENCRYPTED ")),
     *(("private key", base64.b64encode(PEM % kind)) for kind in (b"", b"RSA ", b"EC ", b"OPENSSH ")),

@@ -5,61 +5,26 @@ tests/tenants/test_roles.py tries the roles with every op and route.
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import pytest
 
 from tests.tree.following import FIRST, Following
-from tests.tree.test_feature_level import loaded
-from tests.tree.test_keyspace import set_limit
-from tests.tree.test_tenant_policy import PEM
-from tests.tree.world import EPHEMERAL, SEQUENTIAL, Client, World, check, create, delete, only, set_data
-from znoded.jute.errors import ErrorCode
+from tests.tree.tables import loaded
+from tests.tree.tenants import BAD, FULL, KEY, NO_AUTH, POLICY, onboard, text, usage, user
+from tests.tree.world import EPHEMERAL, SEQUENTIAL, Client, World, check, create, delete, only, set_data, set_limit
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_int, encode_strings
 from znoded.jute.txns import Create, Delete, SetData, Txn
-from znoded.tree import keyspace, reads
-from znoded.tree.acl import OPEN_ACL, SUPER
+from znoded.tree import reads
+from znoded.tree.acl import OPEN_ACL
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.pieces import node_item
 from znoded.tree.migration.txns import apply_txn
 from znoded.tree.tenants import state, writes
 from znoded.tree.tenants.state import ROOT, Finding, Tenants
-from znoded.tree.tree import Tree
 
-NO_AUTH, FULL, BAD = ErrorCode.NO_AUTH, ErrorCode.QUOTA_EXCEEDED, ErrorCode.BAD_ARGUMENTS
-POLICY = ROOT + b"/t"
 ROLES = {role: [f"sasl:{role}"] for role in ("reader", "writer", "admin")}
-KEY = PEM % b""
-
-
-def text(**fields: Any) -> bytes:
-    return json.dumps(fields).encode()
-
-
-def user(house: World, name: str) -> Client:
-    identity = SUPER if name == "super" else (b"sasl", name.encode())
-    return house.session((1 << 56 | 0x1000) + house.tree.zxid, identity)
-
-
-def onboard(house: World, **fields: Any) -> Client:
-    set_limit(house, None)
-    root = user(house, "super")
-    root.create(ROOT)
-    assert root.create(POLICY, text(**fields)) == POLICY
-    return root
-
-
-def usage(tree: Tree) -> dict[bytes, tuple[int, int]]:
-    """The usage as it was kept, which must be what counting from scratch gives."""
-    kept, counted = (
-        {name: (tenant.znodes, tenant.data_bytes, tenant.overhead_bytes) for name, tenant in tenants.by_name.items()}
-        for tenants in (tree.tenants, Tenants(tree, tree.tenants.since_zxid))
-    )
-    assert kept == counted
-    assert tree.keyspace_bytes == keyspace.measure(tree)
-    return {name: totals[:2] for name, totals in kept.items()}
 
 
 def test_what_clients_wrote_before_level_2_is_no_policy(house: World, client: Client) -> None:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.jute.factory import request
 from tests.server.harness import House
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, World, only, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from znoded.feature_level import CURRENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record
 from znoded.jute.multi import MultiReply, MultiRequest
@@ -233,3 +234,7 @@ def set_data(path: bytes | None, data: bytes | None = b"x", version: int = -1) -
 
 def check(path: bytes | None, version: int = -1) -> tuple[Op, Record]:
     return Op.CHECK, CheckRequest(path, version)
+
+
+def set_limit(house: World, limit_bytes: int | None) -> None:
+    assert house.apply(new_term(1, 1, SECRET, TreeOptions(keyspace_bytes=limit_bytes), CURRENT)) == (0, b"")

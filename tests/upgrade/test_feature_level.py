@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import shutil
-import urllib.request
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from tests.upgrade.test_from_previous_release import connected
+from tests.upgrade.members import have_one_digest, metric, restart
+from tests.upgrade.workload import connected
 from znoded.feature_level import CURRENT
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES
@@ -20,25 +20,6 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 pytestmark = pytest.mark.slow
 
 ROLES = {1: "voter", 2: "voter", 3: "voter", 4: "learner"}
-
-
-def metric(server: ServerProcess, name: str) -> float | None:
-    with suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{server.admin_port}/metrics", timeout=5) as page:
-        lines = page.read().decode().splitlines()
-        return next((float(line.split()[1]) for line in lines if line.startswith(f"znoded_{name} ")), None)
-    return None
-
-
-def restart(server: ServerProcess, python: Path | None = None) -> None:
-    if server.runs:
-        server.stop()
-    server.python = python
-    server.start()
-
-
-def have_one_digest(servers: list[ServerProcess]) -> bool:
-    digests = {(metric(server, "state_digest_index"), metric(server, "state_digest")) for server in servers}
-    return len(digests) == 1 and all(digests.pop())
 
 
 def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: Path, old_python: Path) -> None:

@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import shutil
-import threading
-import time
 import urllib.request
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import pytest
-from kazoo.client import KazooClient, KazooState
-from kazoo.exceptions import ConnectionLoss, NodeExistsError
-from kazoo.retry import KazooRetry
-from kazoo.security import make_digest_acl
+from kazoo.client import KazooState
 
 from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
@@ -25,73 +17,11 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import Release, toml
+from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.storage.directory import read_meta
 
 pytestmark = pytest.mark.slow
-
-PATIENCE_S = 60
-
-
-@contextmanager
-def connected(hosts: str) -> Iterator[KazooClient]:
-    retry = KazooRetry(max_tries=-1, delay=0.05, max_delay=0.2)
-    client = KazooClient(hosts, timeout=40, connection_retry=retry, auth_data=[("digest", "ann:secret")])
-    client.start(PATIENCE_S)
-    try:
-        yield client
-    finally:
-        client.stop()
-        client.close()
-
-
-def post(port: int, path: str, body: object = None) -> Any:
-    data = b"" if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=PATIENCE_S) as response:
-        return json.load(response)
-
-
-def dump(client: KazooClient, path: str = "/app") -> dict[str, Any]:
-    """The data, Stat and ACL of every znode from `path` down."""
-    found = {path: (*client.get(path), client.get_acls(path)[0])}
-    for name in client.get_children(path):
-        found |= dump(client, f"{path}/{name}")
-    return found
-
-
-class Stored:
-    """Stores znodes of all kinds, with a history, and later checks that all of it is there."""
-
-    def __init__(self, client: KazooClient) -> None:
-        self.session_id = client.client_id[0]
-        client.create("/app/config", b"first", makepath=True)
-        self.versions = {client.set("/app/config", b"early").mzxid: b"early"}
-        client.create("/app/private", b"mine", [make_digest_acl("ann", "secret", all=True)])
-        client.create("/app/lock", ephemeral=True)
-        for number in range(25):
-            client.create(f"/app/large-{number}", bytes([number]) * 100_000)
-        for _ in range(3):
-            last = client.create("/app/queue/item-", sequence=True, makepath=True)
-        client.delete(last)
-        for value in (b"late", b"last"):
-            self.versions[client.set("/app/config", value).mzxid] = value
-        self.tree = dump(client)
-
-    def check(self, hosts: str, api_port: int) -> None:
-        with connected(hosts) as client:
-            assert dump(client) == self.tree
-            assert client.exists("/app/lock").ephemeralOwner == self.session_id
-            assert client.create("/after", include_data=True)[1].czxid > max(self.versions)
-            assert client.create("/app/queue/item-", sequence=True) == "/app/queue/item-0000000003"
-        for revision, value in self.versions.items():
-            item = post(api_port, "/v1/get", {"key": "/app/config", "revision": revision})["item"]
-            assert base64.b64decode(item["value"]) == value
-
-
-def check_session_goes_on(client: KazooClient, stored: Stored) -> None:
-    client.retry(client.set, "/app/lock", b"still held")
-    assert client.client_id[0] == stored.session_id
 
 
 def test_every_block_of_the_page_is_one_that_a_test_runs() -> None:
@@ -169,41 +99,6 @@ def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_pat
         stored.check(restored.address, api_port)
 
 
-class Writer(threading.Thread):
-    """Creates /log/0, /log/1, .. and repeats a create whose answer was lost."""
-
-    def __init__(self, client: KazooClient) -> None:
-        super().__init__(daemon=True)
-        self.acknowledged = 0
-        self.error: BaseException | None = None
-        self._client = client
-        self._is_done = False
-
-    def run(self) -> None:
-        is_repeated = False
-        while not self._is_done and self.error is None:
-            try:
-                self._client.create(f"/log/{self.acknowledged}")
-            except ConnectionLoss:
-                is_repeated = True
-                continue
-            except Exception as error:
-                if not (is_repeated and isinstance(error, NodeExistsError)):
-                    self.error = error
-            is_repeated = False
-            self.acknowledged += 1
-            time.sleep(0.005)
-
-    def wait_for_more(self) -> None:
-        goal = self.acknowledged + 20
-        wait_until(lambda: self.acknowledged >= goal or self.error)
-        assert self.error is None
-
-    def finish(self) -> None:
-        self._is_done = True
-        self.join(PATIENCE_S)
-
-
 @pytest.mark.parametrize(
     ("release", "leader_first"),
     [("0.1", False), ("0.1", True), ("0.2", True), ("0.3", False), ("0.4", False), ("0.4", True)],
@@ -255,10 +150,6 @@ def test_rolling_upgrade_under_writes(
         stored.check(old_cluster.addresses, api_port)
         check_session_goes_on(client, stored)
     check_incarnations_are_recorded(old_cluster)
-
-
-def levels(cluster: CellProcesses) -> set[int]:
-    return {read_meta(str(member.data_dir)).level for member in cluster}
 
 
 def check_incarnations_are_recorded(cluster: CellProcesses) -> None:

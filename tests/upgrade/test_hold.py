@@ -14,8 +14,8 @@ from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import toml
-from tests.upgrade.test_feature_level import have_one_digest, restart
-from tests.upgrade.test_from_previous_release import Stored, Writer, check_session_goes_on, connected, levels
+from tests.upgrade.members import have_one_digest, restart
+from tests.upgrade.workload import Stored, Writer, check_session_goes_on, connected, levels
 from znoded.feature_level import CURRENT
 from znoded.service import HOLD_VARIABLE
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-from tests.upgrade.test_from_previous_release import connected
+from tests.upgrade.workload import connected
 from znoded.command import main
 
 pytestmark = pytest.mark.slow

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.cluster_processes import CellProcesses
-from tests.upgrade.test_from_previous_release import connected
+from tests.upgrade.workload import connected
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,9 @@ from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from tests.tenants.moves.test_processes import AUTH, TOML, sides
+from tests.tenants.moves.processes import AUTH, TOML, sides
 from tests.upgrade.conftest import python_of
-from tests.upgrade.test_feature_level import have_one_digest, metric, restart
+from tests.upgrade.members import have_one_digest, metric, restart
 from znoded.feature_level import CURRENT
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ import pytest
 
 from tests.zab_raft.journal import Journal
 from tests.zab_raft.members import NEVER_MS, JournalMember, commands_in
-from tests.zab_raft.split_files import SplitFiles
+from tests.zab_raft.split_files import GatedFiles, SplitFiles
 from znoded.zab_raft.errors import CheckpointFailed, DirectoryError, LogDamaged
 from znoded.zab_raft.replica.loop import proposals as proposals_module
 from znoded.zab_raft.storage import checkpointer as checkpointer_module
@@ -22,20 +22,6 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import Changes
 from znoded.zab_raft.storage.malloc_trim import malloc_trim
-
-
-class GatedFiles(SplitFiles):
-    """Lets a test hold up every sync and count them."""
-
-    def __init__(self) -> None:
-        self.gate = threading.Event()
-        self.gate.set()
-        self.syncs = 0
-
-    def sync(self, descriptor: int) -> None:
-        assert self.gate.wait(30)
-        self.syncs += 1
-        super().sync(descriptor)
 
 
 def no_room(*_: object) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.docs.test_backup_pages import connected, token
+from tests.backup.clients import connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_text, wait_until

@@ -19,7 +19,7 @@ from kazoo.client import KazooClient
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_for_text, wait_for_value
-from tests.tree.test_checkpoint_tables import Checkpoint
+from tests.tree.tables import Checkpoint
 from tests.tree.world import World
 from znoded.cli.backup.recover import look_for
 from znoded.command import main

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.cli.running import MAIN, Znoded, connected
-from tests.proxy.test_status import word
+from tests.proxy.words import word
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ROOT

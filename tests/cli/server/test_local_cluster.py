@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.running import Znoded
-from tests.cli.server.test_serve import line_with
+from tests.cli.running import Znoded, line_with
 from tests.support.waiting import wait_until
 from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import free_port

@@ -11,21 +11,11 @@ import urllib.request
 import click
 import pytest
 
-from tests.cli.running import Znoded
+from tests.cli.running import Znoded, line_with
 from tests.support.server_process import ROOT, free_port
 from znoded import proxy_service, service
 from znoded.cli.server import serve
 from znoded.daemon import foreground
-
-
-def line_with(process, pattern):
-    """The first match in the lines that the process prints from now on."""
-    seen = []
-    for line in process.stdout:
-        if match := re.search(pattern, line):
-            return match
-        seen.append(line)
-    raise AssertionError("".join(seen) + process.stderr.read())
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from kazoo.protocol.states import KazooState
 from tests.interop.migration.ensemble import Ensemble
 from tests.interop.migration.workload import connect, disconnect
 from tests.migrate import zookeeper_files as files
-from tests.migrate.files.test_commands import assert_serves, connected
+from tests.migrate.files.clients import assert_serves, connected
 from tests.support.server_process import TWISTD
 from tests.support.waiting import wait_until
 from znoded.command import main

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import frame, i4, i8, string, strings
 from tests.migrate import zookeeper_files as files
-from tests.migrate.checks.test_differences import QUEUE, SECRET_ACL, item, shift, with_queue
+from tests.migrate.checks.states import QUEUE, SECRET_ACL, item, shift, with_queue
 from tests.migrate.scripted import CLIENT_PORT, LEADER
 from znoded.access.viewer import Viewer
 from znoded.jute.errors import ErrorCode

@@ -5,38 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests.migrate import zookeeper_files as files
-from tests.migrate.scripted import Migrating, snapshot_of
+from tests.migrate.checks.states import QUEUE, SECRET_ACL, item, shift, with_queue
+from tests.migrate.scripted import snapshot_of
 from tests.tree.following import OLD
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_int, encode_long
-from znoded.jute.records import ACL_VECTOR, Acl
-from znoded.migrate.files.state import STAT_AT, STORED_STAT
+from znoded.jute.records import ACL_VECTOR
 from znoded.tree.migration.state import Phase
-
-QUEUE, SECRET_ACL = b"/queue", (Acl(31, b"digest", b"user:hash"),)
-_FIELDS = ("czxid", "mzxid", "ctime", "mtime", "version", "creates", "aversion", "owner", "pzxid")
-
-
-def shift(state, path, **by):
-    """Change a znode of ZooKeeper's without a txn."""
-    node = state.nodes[path]
-    stat = [value + by.get(name, 0) for name, value in zip(_FIELDS, STORED_STAT.unpack(node[STAT_AT:]), strict=True)]
-    state.nodes[path] = node[:STAT_AT] + STORED_STAT.pack(*stat)
-
-
-def item(number, name=b"item-"):
-    """The create that ZooKeeper makes when its counter is at this number."""
-    return files.create(b"%s/%s%010d" % (QUEUE, name, number), parent_cversion=number + 1)
-
-
-def with_queue():
-    """Of three items, the first is left."""
-    cell = Migrating().snap()
-    for change in (files.create(QUEUE), item(0), item(1), item(2)):
-        cell.inform(change)
-    for number in (1, 2):
-        cell.inform(files.delete(QUEUE + b"/item-%010d" % number))
-    return cell
 
 
 @pytest.fixture

@@ -12,9 +12,7 @@ from twisted.python.failure import Failure
 
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
-from tests.migrate.checks.test_differences import SECRET_ACL
-from tests.migrate.checks.test_named import failed_checks
-from tests.migrate.checks.test_probe import FOLLOWER, ZOOKEEPER
+from tests.migrate.checks.states import FOLLOWER, SECRET_ACL, ZOOKEEPER, failed_checks
 from tests.migrate.scripted import CLIENT_PORT, ENSEMBLE, LEADER, Migrating
 from tests.server.harness import Transport
 from tests.tree.following import OLD, multi

@@ -9,6 +9,7 @@ import pytest
 from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
+from tests.migrate.checks.states import failed_checks
 from tests.migrate.scripted import CLIENT_PORT, Migrating
 from znoded.jute.ops import Op
 from znoded.migrate.checks.named import Check
@@ -22,15 +23,6 @@ def cluster():
     migrating = Migrating().snap()
     migrating.inform(files.create(b"/a"))
     return migrating
-
-
-def failed_checks(cluster, step):
-    """The names of the checks that refuse a step. It must have changed nothing."""
-    before = cluster.migration.phase, cluster.migration.generation
-    with pytest.raises(StepRefused) as refused:
-        cluster.step(step, cluster.answer)
-    assert (cluster.migration.phase, cluster.migration.generation) == before
-    return set(refused.value.failed_checks)
 
 
 def test_a_waiver_passes_one_check_and_no_other(cluster):

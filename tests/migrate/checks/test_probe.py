@@ -18,7 +18,8 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from twisted.test.iosim import FakeTransport, connectedServerAndClient
 
-from tests.net.tls.test_contexts import Authority, Files
+from tests.migrate.checks.states import FOLLOWER, ZOOKEEPER
+from tests.net.tls.certificates import Authority, Files
 from tests.server.harness import Transport
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
@@ -30,8 +31,6 @@ from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import version_text
 from znoded.testing.certificates import make_certificates
 
-ZOOKEEPER = b"Zookeeper version: 3.8.4-9316c2a7, built on 2024-02-12 22:16 UTC\nZxid: 0x100000002\nMode: %s\n"
-FOLLOWER = ZOOKEEPER % b"follower"
 REFUSED, DROPPED, SILENT = ConnectionRefusedError(), "dropped", "silent"
 NO_IPV6 = ConnectError(errno.EADDRNOTAVAIL)
 

@@ -14,7 +14,7 @@ from tests.migrate.scripted import ENSEMBLE, Migrating
 from tests.server.harness import HandReplica, set_data
 from tests.tree import world
 from tests.tree.following import CHECK, OLD, failed, multi
-from tests.tree.test_tenants import KEY, onboard
+from tests.tree.tenants import KEY, onboard
 from tests.tree.world import World, only
 from znoded.cli.migrate.live import rehearsal_lines
 from znoded.config import parse

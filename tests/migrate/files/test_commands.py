@@ -1,12 +1,10 @@
 """`znoded import`, `znoded export` and the import at the first start, with real servers and Kazoo."""
 
-from contextlib import contextmanager
-
 import pytest
-from kazoo.client import KazooClient
 
 from tests.migrate import zookeeper_files as files
-from tests.migrate.files.test_data_dir import load, newest, offsets, overwrite
+from tests.migrate.files.clients import assert_serves, connected
+from tests.migrate.files.data_dirs import load, newest, offsets, overwrite
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.tenants.harness import TenantHouse
@@ -15,30 +13,8 @@ from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import export_report, write_export
 
 
-@contextmanager
-def connected(address, session=None):
-    client_id = session and (session["id"], bytes.fromhex(session["password"]))
-    client = KazooClient(address, timeout=30, client_id=client_id)
-    client.start(timeout=60)
-    try:
-        yield client
-    finally:
-        client.stop()
-        client.close()
-
-
 def contents(directory):
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
-
-
-def assert_serves(address, truth):
-    """An old session goes on with its ephemerals, and new zxids are above all that its client can have seen."""
-    session = next(each for each in truth["sessions"] if each["ephemerals"])
-    with connected(address, session) as client:
-        assert client.client_id[0] == session["id"]
-        for path in session["ephemerals"]:
-            assert list(client.exists(path)) == truth["nodes"][path]["stat"]
-        assert client.set("/", b"new").mzxid > truth["last_zxid_seen"]
 
 
 def test_an_import_is_served_and_can_be_exported_again(tmp_path, capsys):

@@ -6,20 +6,16 @@ from zlib import adler32
 import pytest
 
 from tests.migrate import zookeeper_files as files
+from tests.migrate.files.data_dirs import load, newest, offsets, overwrite
 from znoded.config import data_warnings, parse
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot, to_tree
 from znoded.migrate.files.data_dir import ZooKeeperDirectory
-from znoded.migrate.files.txn_log import TxnLog
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, parsed_stat
 
 CONFIG = b"/zookeeper/config"
-
-
-def load(data, logs=None, **options):
-    return ZooKeeperDirectory(str(data), logs and str(logs)).load(**options)
 
 
 def checkpointed(tree):
@@ -66,21 +62,6 @@ def test_a_real_directory_gives_what_its_server_had_and_survives_an_export(name,
     again = load(tmp_path / "export")
     assert again.is_digest_verified
     assert_is(checkpointed(to_tree(again.state)), truth)
-
-
-def newest(folder, kind):
-    return max((folder / "version-2").glob(f"{kind}.*"), key=lambda path: int(path.name.split(".")[1], 16))
-
-
-def offsets(log):
-    with log.open("rb") as file:
-        return [offset for offset, _ in TxnLog(file)]
-
-
-def overwrite(path, offset, content):
-    with path.open("r+b") as file:
-        file.seek(offset)
-        file.write(content)
 
 
 @pytest.mark.parametrize(

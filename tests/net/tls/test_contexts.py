@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import datetime
-import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.x509.oid import NameOID
 from OpenSSL import SSL
 from twisted.internet import task
@@ -22,71 +19,8 @@ from twisted.test.iosim import connectedServerAndClient
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
+from tests.net.tls.certificates import Authority, Files, client_context
 from znoded.net.tls.contexts import ReloadingContext, TlsFilesError, TlsSettings, subject_rfc2253
-
-PEM = serialization.Encoding.PEM
-BORN = datetime.datetime(2020, 1, 1)
-DIES = datetime.datetime(2120, 1, 1)
-
-
-class Authority:
-    """A CA, or, below another one, whoever it vouches for."""
-
-    def __init__(self, name: str | x509.Name, issuer: Authority | None = None, *hosts: str) -> None:
-        self.key = ec.generate_private_key(ec.SECP256R1())
-        if isinstance(name, str):
-            name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        signer = issuer or self
-        self.name = name
-        builder = (
-            x509.CertificateBuilder()
-            .subject_name(name)
-            .issuer_name(signer.name)
-            .public_key(self.key.public_key())
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(BORN)
-            .not_valid_after(DIES)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        )
-        if hosts:
-            builder = builder.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts)), critical=False)
-        self.certificate = builder.sign(signer.key, hashes.SHA256())
-
-    def certificate_pem(self) -> bytes:
-        return self.certificate.public_bytes(PEM)
-
-    def key_pem(self, passphrase: bytes | None = None) -> bytes:
-        encryption: serialization.KeySerializationEncryption = serialization.NoEncryption()
-        if passphrase is not None:
-            encryption = serialization.BestAvailableEncryption(passphrase)
-        return self.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, encryption)
-
-
-class Files:
-    """The PEM files of a server in a folder."""
-
-    def __init__(self, folder: Path) -> None:
-        self.certificate = folder / "server.crt"
-        self.private_key = folder / "server.key"
-        self.client_ca = folder / "ca.crt"
-        self._changes = 0
-
-    def write(self, path: Path, pem: bytes) -> None:
-        """Put a new content in place, with another time of change however fast the tests run."""
-        path.write_bytes(pem)
-        self._changes += 1
-        os.utime(path, (self._changes, self._changes))
-
-    def write_server(self, server: Authority, *chain: Authority) -> None:
-        self.write(self.certificate, b"".join(each.certificate_pem() for each in (server, *chain)))
-        self.write(self.private_key, server.key_pem())
-
-    def config(self, *, client_ca: bool = False) -> TlsSettings:
-        return TlsSettings(
-            certificate=str(self.certificate),
-            private_key=str(self.private_key),
-            ca=str(self.client_ca) if client_ca else None,
-        )
 
 
 class Clock:
@@ -113,14 +47,6 @@ def clock() -> Clock:
 def logged() -> Iterator[Sequence[LogEvent]]:
     with capturedLogs() as events:
         yield events
-
-
-def client_context(client: Authority | None = None) -> SSL.Context:
-    context = SSL.Context(SSL.TLS_CLIENT_METHOD)
-    if client is not None:
-        context.use_certificate(client.certificate)
-        context.use_privatekey(client.key)
-    return context
 
 
 def shake_hands(factory: ReloadingContext, context: SSL.Context | None = None) -> tuple[SSL.Connection, SSL.Connection]:

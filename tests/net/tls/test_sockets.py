@@ -8,13 +8,11 @@ from types import SimpleNamespace
 from urllib.request import urlopen
 
 import pytest
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.hashes import SHA384
-from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from kazoo.client import KazooClient
 from OpenSSL import SSL
 
 from tests.jute.factory import request
+from tests.net.tls.records import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUESTED, expand, sealed
 from tests.server.harness import create, get_data, ping, set_data
 from tests.support.codec import GET_DATA, connect_request, data_of, event_of, path_body, reply_of
 from tests.support.pki import Pki
@@ -24,8 +22,6 @@ from znoded.server.delivery.delivery import CROWD_WATCHERS
 
 LARGE = bytes(range(250)) * 4_000
 VERSIONS = [SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION]
-HANDSHAKE, APPLICATION_DATA = b"\x16", b"\x17"
-KEY_UPDATE_REQUESTED = b"\x18\0\0\x01\x01"
 BALANCER = "127.0.0.9"
 
 
@@ -195,18 +191,6 @@ def test_a_damaged_record_ends_only_its_connection(connect):
     assert client.socket.recv(1) == b""
     other.send(ping(), ping())
     assert [other.reply().error for _ in range(2)] == [0, 0]
-
-
-def expand(secret, label, size_bytes):
-    info = size_bytes.to_bytes(2) + bytes([6 + len(label)]) + b"tls13 " + label + b"\0"
-    return HKDFExpand(SHA384(), size_bytes, info).derive(secret)
-
-
-def sealed(secret, number, kind, content):
-    """A record of TLS 1.3, made by hand: pyOpenSSL cannot send a KeyUpdate."""
-    header = APPLICATION_DATA + b"\x03\x03" + (len(content) + 17).to_bytes(2)
-    nonce = (int.from_bytes(expand(secret, b"iv", 12)) ^ number).to_bytes(12)
-    return header + AESGCM(expand(secret, b"key", 32)).encrypt(nonce, content + kind, header)
 
 
 def test_a_client_may_update_its_keys(connect):

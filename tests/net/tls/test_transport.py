@@ -15,8 +15,8 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.net.tls.test_contexts import Authority, Files, client_context
-from tests.net.tls.test_sockets import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUESTED, expand, sealed
+from tests.net.tls.certificates import Authority, Files, client_context
+from tests.net.tls.records import APPLICATION_DATA, HANDSHAKE, KEY_UPDATE_REQUESTED, expand, sealed
 from tests.support.pki import Pki
 from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS

@@ -12,7 +12,7 @@ from tests.jute.factory import i4, request, string
 from tests.proxy.harness import Net, Site
 from tests.server.harness import Client, create, exists, get_data, ping, set_data
 from tests.tenants.harness import POLICIES, identity
-from tests.tree import test_moves as moves
+from tests.tree import moves
 from znoded.config.proxy_file import parse_proxy
 from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import Hosting

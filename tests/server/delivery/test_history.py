@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.jute.factory import i4, i8, request, string
+from tests.server.delivery.written import MIB, OPTIONS, PATHS, Written
 from tests.server.harness import OPEN_ACL, Client, House, create, set_data
 from tests.tree.past import range_at, value_at
 from tests.tree.world import CHANGED, CREATED, DELETED, World
@@ -17,46 +18,12 @@ from znoded.server.delivery.set_watches import TreeAsSeen
 from znoded.tree.acl import SUPER
 from znoded.tree.history import history as history_module
 from znoded.tree.history.history import History
-from znoded.tree.options import TreeOptions
 from znoded.tree.tree import Tree
 from znoded.watches.catch_up import NodeZxids
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.peers.snapshot_wire import FRAME_LENGTH_BYTES
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-
-MIB = 1 << 20
-OPTIONS = TreeOptions(history_bytes=MIB)
-PATHS = [b"/%d" % number for number in range(30)] + [b"/0/%d" % number for number in range(10)]
-
-
-class Written:
-    """A tree that a lot was done to, with its checkpoint in a directory, and what it was now and then."""
-
-    def __init__(self, path: Path) -> None:
-        path.mkdir()
-        self.house = World(OPTIONS)
-        self.checkpoint = Checkpoint(str(path))
-        self.house.tree.history.read_stored = self.checkpoint.get
-        self.copies: dict[int, dict[bytes, bytes]] = {}
-        self.client = self.house.session()
-        self.random = random.Random(4)
-
-    def work(self, count: int) -> None:
-        for number in range(count):
-            path = self.random.choice(PATHS)
-            if self.random.random() < 0.1:
-                self.client.delete(path)
-            elif path in self.house.tree.nodes:
-                self.client.set(path, b"d" * self.random.randrange(300))
-            else:
-                self.client.create(path)
-            if number % 100 == 0:
-                self.copies[self.house.tree.zxid] = dict(self.house.tree.nodes)
-
-    def store(self) -> None:
-        tree = self.house.tree
-        self.checkpoint.write(tree.take_changes(), tree.zxid, 1)
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.net.test_polling import connected
+from tests.net.sockets import connected
 from tests.server.harness import Client, House, create, exists, get_children, get_data, set_data
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op, Perm

@@ -7,8 +7,7 @@ import random
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import House, create, exists, get_children, get_data, ping, set_data
-from tests.server.requests.test_read_gate import GatedHouse
+from tests.server.harness import GatedHouse, House, create, exists, get_children, get_data, ping, set_data
 from znoded.jute.ops import PING_XID, Op
 
 SEEDS = 600

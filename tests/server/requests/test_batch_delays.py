@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from tests.member.test_cluster_member import FollowersHouse
+from tests.member.follower import FollowersHouse
 from tests.server.harness import House, ping
 from znoded.config import parse
 from znoded.member.replication import cell_options

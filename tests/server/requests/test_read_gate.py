@@ -2,35 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
-from tests.server.harness import Client, House, close, get_data, ping
+from tests.server.harness import Client, GatedHouse, close, get_data, ping
 from znoded.server.metrics import batching_metrics
-from znoded.server.requests.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, ReadGate
-
-
-class GatedHouse(House):
-    """A member whose reads wait until the test confirms them."""
-
-    def __init__(self, **keys: Any) -> None:
-        super().__init__(**keys)
-        self.rounds: list[Callable[[bool], None]] = []
-        self.member.gate = self.member.pipeline._gate = self.member.handshake._gate = ReadGate(
-            self.clock,
-            self.member.pipeline.serve,
-            self.rounds.append,
-            lambda: None,
-            self.member.config.batch_delays,
-        )
-
-    def confirm(self) -> None:
-        """All that has been asked so far."""
-        rounds, self.rounds[:] = list(self.rounds), []
-        for answer in rounds:
-            answer(True)
+from znoded.server.requests.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S
 
 
 @pytest.fixture

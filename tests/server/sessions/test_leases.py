@@ -2,52 +2,14 @@
 
 import pytest
 
-from tests.member.test_cluster_member import FollowersHouse
 from tests.server.harness import exists, ping
+from tests.server.sessions.follower import PONG, Follower
 from znoded.daemon.front_end import FrontEnd
 from znoded.server.sessions.leases import MAX_OUTSTANDING, SLACK_MS
-from znoded.server.sessions.reports import report_of, sessions_in
+from znoded.server.sessions.reports import report_of
 from znoded.tree.proposals import attach_session
 from znoded.tree.sessions import next_attach
 from znoded.zab_raft.peers.wire import FrameKind
-
-STEP_MS = 25
-PONG = (-2, 0)
-
-
-class Follower(FollowersHouse):
-    """All of its clocks are the reactor's, plus the time for which it was paused."""
-
-    def __init__(self, monkeypatch, **keys):
-        super().__init__(**keys)
-        self.paused_ms = 0
-        self.member.state.monotonic_ms = lambda: self.now_ms + self.paused_ms + round(self.clock.seconds() * 1000)
-        monkeypatch.setattr("time.monotonic", lambda: self.member.state.monotonic_ms() / 1000)
-
-    def wait(self, time_ms, *pinging):
-        """These clients ping every third of their timeout."""
-        for _ in range(time_ms // STEP_MS):
-            self.clock.advance(STEP_MS / 1000)
-            for client in pinging:
-                live = client.connection.live
-                if not client.is_closed and self.member.state.monotonic_ms() - live.heard_ms >= live.timeout_ms // 3:
-                    client.send(ping())
-
-    def take_reported(self):
-        reports, self.replica.told[:] = list(self.replica.told), []
-        return [each for report in reports if any(report[:8]) for each in sessions_in(report)]
-
-    def stop_confirming(self):
-        """Right after a confirmed report."""
-        self.member.leases.renew()
-        self.replica.confirms = None
-        self.replica.asked.clear()
-
-    def confirm(self):
-        self.replica.confirms = True
-        asked, self.replica.asked[:] = list(self.replica.asked), []
-        for then in asked:
-            then(True)
 
 
 @pytest.fixture

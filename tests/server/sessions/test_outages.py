@@ -3,7 +3,7 @@
 import pytest
 
 from tests.server.harness import HandReplica, House
-from tests.server.sessions.test_leases import Follower
+from tests.server.sessions.follower import Follower
 from znoded.server.sessions.outages import MAX_OUTAGES, Outages
 from znoded.tree.proposals import sweep_node
 from znoded.tree.sessions import session_password

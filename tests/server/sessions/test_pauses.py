@@ -1,7 +1,7 @@
 """A pause of a member gives sessions more time only where that member decides their expiry."""
 
 from tests.server.harness import ping
-from tests.server.sessions.test_leases import PONG, Follower
+from tests.server.sessions.follower import PONG, Follower
 from znoded.server.sessions.live import SessionTracker
 
 

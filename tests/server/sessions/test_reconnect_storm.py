@@ -8,8 +8,8 @@ from collections import Counter
 import pytest
 
 from tests.jute.factory import frame, i4, i8, request, string, strings
-from tests.member.test_cluster_member import FollowersHouse
-from tests.net.test_polling import connected
+from tests.member.follower import FollowersHouse
+from tests.net.sockets import connected
 from tests.server.harness import House, create, ping, set_data
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values

@@ -38,7 +38,7 @@ from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.reference import State
 from tests.simulation.simulation import Simulation
 from tests.simulation.trouble import Trouble
-from tests.tree.test_checkpoint_tables import state
+from tests.tree.tables import state
 from tests.zab_raft.core.history import require
 from znoded.config import Config
 from znoded.config.schema import MigrateConfig

@@ -15,26 +15,16 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from tests.tenants.harness import identity
 from tests.tenants.moves.cells import Crash, Report, Until
-from tests.upgrade.test_from_previous_release import dump
+from tests.tenants.moves.processes import AUTH, TOML, sides, url
+from tests.upgrade.workload import dump
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.tenants.move import AdminCell
 from znoded.cli.tenants.mover import Mover
 
 pytestmark = pytest.mark.slow
 
-AUTH = "digest:super:pw"
-TOML = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
 LOGIN = [("digest", "super:pw")]
-
-
-def url(server: ServerProcess) -> str:
-    return f"http://127.0.0.1:{server.admin_port}"
-
-
-def sides(source: ServerProcess, target: ServerProcess) -> tuple[str, ...]:
-    return "tenant", "move", "billing", "--from", url(source), "--to", url(target), "--auth", AUTH
 
 
 def interrupt(source: ServerProcess, target: ServerProcess, before: str) -> None:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.zab_raft.membership.test_members import THREE, member
+from tests.zab_raft.membership.samples import THREE, member
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind, changed
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.inflights import Inflights

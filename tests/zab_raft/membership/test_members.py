@@ -6,19 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.zab_raft.membership.test_server_lines import members
+from tests.zab_raft.membership.samples import THREE, member, members
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role
-
-
-def member(number: int, role: Role = Role.VOTER, host: str = "") -> Member:
-    host = host or f"host{number}"
-    return Member(number, f"{host}:2888", f"{host}:2181", role)
-
-
-THREE = Membership.founding([member(3), member(1), member(2)])
 
 
 def raft_ids(roster: Membership) -> dict[int, int]:

@@ -8,27 +8,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.zab_raft.membership.samples import members
 from znoded.zab_raft.membership.server_lines import (
     BadServers,
     Member,
     NoNumber,
-    Role,
     parse_joining,
     parse_leaving,
     parse_members,
     parse_server,
 )
-
-ports = st.integers(1, 65535)
-hosts = st.one_of(
-    st.from_regex(r"[0-9A-Za-z]([0-9A-Za-z-]{0,20}[0-9A-Za-z])?(\.[0-9A-Za-z]{1,9}){0,3}", fullmatch=True),
-    st.ip_addresses(v=4).map(str),
-    st.ip_addresses(v=6).map(lambda host: f"[{host}]"),
-)
-addresses = st.builds("{}:{}".format, hosts, ports)
-members = st.builds(
-    Member, st.integers(1, 254), addresses, addresses | st.just(""), st.sampled_from(Role), st.integers(0, 65535)
-).filter(lambda member: not member.peer.endswith(f":{member.election_port}"))
 
 
 @pytest.mark.parametrize(

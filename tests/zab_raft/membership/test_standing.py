@@ -9,10 +9,10 @@ import pytest
 
 from tests.zab_raft.damage import flip_byte, flip_text
 from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.changes import change
+from tests.zab_raft.replica.faults import newest_segment, refusal, waits_to_rejoin
 from tests.zab_raft.replica.journal import change_command, member
-from tests.zab_raft.replica.recovery.test_quorum_loss import lose_majority, recover, survivor
-from tests.zab_raft.replica.recovery.test_repair import newest_segment, refusal, waits_to_rejoin
-from tests.zab_raft.replica.test_membership_changes import change
+from tests.zab_raft.replica.recovery.quorum_loss import lose_majority, recover, survivor
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import Heartbeat, LogEnd, Partner, VoteRequest
 from znoded.zab_raft.core.raft import Role

@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.tree.world import World, only
+from tests.zab_raft.checkpoints import filled
 from tests.zab_raft.peers.loop import Loop, Member, connect
 from znoded.config import CELL_COMMAND_BYTES_MOST
 from znoded.jute.primitives import JuteError
@@ -34,22 +35,6 @@ TABLES = b"created", b"nodes", b"sessions"
 CONFIGURATION = Configuration.of([1, 2])
 MESSAGE = InstallSnapshot(1, 2, 3, Snapshot(5, 3, CONFIGURATION))
 BAD_CHUNK = encode_chunk(b"nodes", [(b"/a", b"1")])[:-1] + b"2"
-
-
-def filled(path: Path, nodes: int, index: int = 40, term: int = 3) -> Checkpoint:
-    path.mkdir()
-    checkpoint = Checkpoint(str(path))
-    checkpoint.write(
-        {
-            b"nodes": {b"/n%07d" % number: b"%d" % number * 20 for number in range(nodes)}
-            | {b"/long" * 200: b"value of a long key", b"/wide": bytes(1 << 20), b"/none": b""},
-            b"created": {b"/": b"1234"},
-            b"sessions": {},
-        },
-        index,
-        term,
-    )
-    return checkpoint
 
 
 def content(checkpoint: Checkpoint) -> Tables:

@@ -14,7 +14,7 @@ from twisted.internet.tcp import Server
 from twisted.logger import capturedLogs, formatEvent
 from zope.interface import implementer
 
-from tests.net.tls.test_contexts import Authority
+from tests.net.tls.certificates import Authority
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce
 from znoded.net.tls.contexts import TlsConnection
 from znoded.zab_raft.peers.peers import Tls

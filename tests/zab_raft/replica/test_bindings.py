@@ -8,14 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.replica.cell import Cell, TestMember
-from tests.zab_raft.replica.journal import member
-from tests.zab_raft.replica.recovery.test_repair import exclude, flip_in_checkpoint, refusal
-from tests.zab_raft.replica.startup.test_seeds import Backups, seeded, stop_waiting
-from tests.zab_raft.replica.test_membership_changes import change, voters
+from tests.zab_raft.replica.changes import change, voters, with_learner
+from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, wipe
+from tests.zab_raft.replica.startup.seeds import Backups, seeded, stop_waiting
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.server_lines import Role
 
 
 def recorded(at: TestMember) -> dict[int, str]:
@@ -24,20 +22,6 @@ def recorded(at: TestMember) -> dict[int, str]:
 
 def actual(cell: Cell) -> dict[int, str]:
     return {number: each.replica.directory.meta.incarnation for number, each in cell.members.items()}
-
-
-def wipe(lost: TestMember) -> None:
-    lost.cut_power()
-    shutil.rmtree(lost.directory)
-
-
-def with_learner(cell: Cell, number: int) -> Cell:
-    cell.roster = Membership.founding(
-        member(each, Role.LEARNER if each == number else Role.VOTER) for each in cell.members
-    )
-    cell.table = cell.table._replace(voters=cell.table.voters - {number})
-    cell.level = Level.SAFETY
-    return cell
 
 
 def start_voters(cell: Cell) -> None:

@@ -10,47 +10,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.zab_raft.core.configuration import Configuration
+from tests.zab_raft.replica.logs import ALONE, SEGMENT_BYTES, begin, entries, read, ready, write
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState, Snapshot
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.log import Log, Readies, Restart
+from znoded.zab_raft.storage.log import Log, Restart
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.segment import SegmentReader, encode_entries, record_prefix
-
-SEGMENT_BYTES = 2048
-ALONE = Configuration.of((1,))
-
-
-def entries(first_index: int, *terms: int, size_bytes: int = 1) -> list[Entry]:
-    return [
-        Entry(index, term, EntryKind.COMMAND, b"%d/%d" % (index, term) * size_bytes)
-        for index, term in enumerate(terms, first_index)
-    ]
-
-
-def ready(written: Sequence[Entry], term: int, commit: int = 0, log_end: int = 0, vote: int = 0) -> Ready:
-    end = written[-1].index if written else log_end
-    return Ready(1, HardState(term, vote, commit), (end, term), True, None, written, (), (), (), (), ())
-
-
-def write(log: Log, *readies: Ready) -> None:
-    log.append(Readies.of_readies(list(readies)))
-
-
-def read(path: Path, index: int = 0, term: int = 0) -> Recovery:
-    recovery = Recovery(str(path), index, term)
-    recovery.read()
-    return recovery
-
-
-def begin(path: Path, index: int = 0, term: int = 0) -> Log:
-    recovery = read(path, index, term)
-    log = Log(str(path), SEGMENT_BYTES, Files())
-    tail = [payload for _, payload in recovery.tail()]
-    log.begin(recovery.sequence + 1, recovery.hard_state, recovery.first_index, recovery.last_index, tail)
-    return log
 
 
 def test_entries_of_all_kinds_and_terms_come_back(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.zab_raft.replica.cell import Cell
-from tests.zab_raft.replica.checkpoints.test_snapshots import lag_behind_the_log
+from tests.zab_raft.replica.faults import lag_behind_the_log
 
 
 @pytest.fixture

@@ -7,20 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.changes import change, voters
 from tests.zab_raft.replica.journal import MADE, change_command, original
-
-
-def change(cell: Cell, at: int, *numbers: str) -> bytes:
-    """Ask for these members at the member `at`; returns what was applied for it."""
-    asked = change_command(at, cell.next_sequence(at), *numbers)
-    journal = cell[at].journal
-    assert cell[at].replica.propose_change(asked)
-    cell.run_until(lambda: any(original(each) == asked for each in journal.effects))
-    return next(each for each in journal.effects if original(each) == asked)
-
-
-def voters(cell: Cell, at: int = 1) -> set[int]:
-    return set(cell[at].replica.configuration.voters)
 
 
 def test_member_joins_as_a_learner_and_votes_when_it_has_caught_up(quick_path: Path) -> None:

@@ -12,19 +12,11 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.faults import lag_behind_the_log
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.replica.checkpoints.retention import Retention
 from znoded.zab_raft.storage.checkpointer import Checkpointer
-
-
-def lag_behind_the_log(cell: Cell, number: int = 3) -> None:
-    """Kill the member, and let the others forget what it lacks."""
-    cell[number].kill()
-    for _ in range(8):
-        cell.write(1, 3, size_bytes=9_000)
-        for other in (1, 2):
-            cell.checkpoint(other)
 
 
 def test_member_that_lags_behind_the_log_gets_a_snapshot(quick_path: Path) -> None:

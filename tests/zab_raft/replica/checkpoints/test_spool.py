@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.zab_raft.peers.test_snapshots import filled
+from tests.zab_raft.checkpoints import filled
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
 from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource

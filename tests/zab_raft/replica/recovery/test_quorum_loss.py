@@ -9,40 +9,17 @@ from pathlib import Path
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.crash.recording import Disk, Operation, RecordingFiles
-from tests.crash.test_every_cut import note_commits, renumbered
+from tests.crash.recording import Disk, Operation, RecordingFiles, note_commits, renumbered
 from tests.zab_raft.replica.cell import Cell, TestMember
-from tests.zab_raft.replica.journal import CellJournal, change_command
+from tests.zab_raft.replica.journal import change_command
+from tests.zab_raft.replica.recovery.quorum_loss import BY, lose_majority, recover, survivor
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import CellAbandoned, DirectoryError, LogDamaged
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
-from znoded.zab_raft.replica.recovery.records import Renewal, Renewals
+from znoded.zab_raft.replica.recovery.records import Renewals
 from znoded.zab_raft.replica.state import read_cell
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
-from znoded.zab_raft.storage.files import Files
-
-BY = By("2026-01-02T03:04:05+00:00", "host", "operator", "1.0")
-
-
-def survivor(directory: Path, files: Files | None = None) -> QuorumLossRecovery:
-    return QuorumLossRecovery(str(directory), CellJournal(Configuration), files)
-
-
-def recover(directory: Path, files: Files | None = None) -> Renewal:
-    opened = survivor(directory, files)
-    try:
-        return opened.begin_new_cell(BY)
-    finally:
-        opened.close()
-
-
-def lose_majority(cell: Cell) -> TestMember:
-    """Members 1 and 2 are gone for good; 3 is stopped."""
-    for number in (1, 2, 3):
-        cell[number].cut_power()
-    return cell[3]
 
 
 def start_alone(cell: Cell, member: TestMember) -> TestMember:

@@ -5,20 +5,19 @@ from __future__ import annotations
 import random
 import shutil
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.damage import flip_byte, flip_stored_value, flip_text
+from tests.zab_raft.damage import flip_byte, flip_stored_value
 from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.faults import flip_in_checkpoint, newest_segment, refusal, waits_to_rejoin
 from tests.zab_raft.replica.journal import change_command
 from znoded.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail
-from znoded.zab_raft.errors import Excluded, StateDiverged
-from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START, note_failure
+from znoded.zab_raft.errors import StateDiverged
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.storage import checkpointer
-from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.segment import HEADER_BYTES
 
@@ -31,33 +30,6 @@ def cell(quick_path: Path) -> Cell:
     for number in made.members:
         made.checkpoint(number)
     return made
-
-
-def newest_segment(member: TestMember) -> Path:
-    return max((member.directory / "log").glob("*.log"))
-
-
-def flip_in_checkpoint(member: TestMember) -> None:
-    flip_text(member.directory / "state" / "data.mdb", member.journal.effects[0])
-
-
-def refusal(member: TestMember) -> str:
-    (error,) = member.start().errors
-    return str(error)
-
-
-def exclude(stopped: TestMember) -> None:
-    with closing(DataDirectory.existing(str(stopped.directory))) as directory:
-        note_failure(directory, Excluded("it was replaced"))
-
-
-def waits_to_rejoin(member: TestMember) -> bool:
-    """It starts as an empty member, which is not let in."""
-    member.start()
-    member._cell.run(1)
-    is_waiting = member.replica.directory.has_old_files and not member.replica.has_entered
-    member.kill()
-    return is_waiting
 
 
 DAMAGE: dict[str, Callable[[TestMember], None]] = {

@@ -9,10 +9,9 @@ from twisted.internet.defer import fail, succeed
 
 from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.changes import voters, with_learner
+from tests.zab_raft.replica.faults import exclude, wipe
 from tests.zab_raft.replica.journal import CellJournal
-from tests.zab_raft.replica.recovery.test_repair import exclude
-from tests.zab_raft.replica.test_bindings import wipe, with_learner
-from tests.zab_raft.replica.test_membership_changes import voters
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.peers.identity import NO_CELL, Identity

@@ -9,42 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.journal import CellJournal
+from tests.zab_raft.replica.startup.seeds import Backups, end, seeded, stop_waiting
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin, read_meta
 from znoded.zab_raft.storage.files import Files
 
 
-class Backups:
-    """An `old` and a `new` backup of member 2 of a cell that is gone, and the writes in each."""
-
-    def __init__(self, path: Path) -> None:
-        self.old, self.new = path / "old", path / "new"
-        cell = Cell(path / "gone").start()
-        self.in_old = cell.write(2, 3)
-        cell.result_of(cell[2].replica.backup(str(self.old)))
-        self.in_new = self.in_old + cell.write(2, 3)
-        cell.result_of(cell[2].replica.backup(str(self.new)))
-        end(cell)
-
-
 @pytest.fixture
 def backups(quick_path: Path) -> Backups:
     return Backups(quick_path)
-
-
-def end(cell: Cell) -> None:
-    for member in cell.running:
-        member.cut_power()
-
-
-def seeded(path: Path, seeds: dict[int, Path], members: int = 3) -> Cell:
-    cell = Cell(path, members)
-    for number, seed in seeds.items():
-        shutil.copytree(seed, cell[number].directory)
-    return cell
 
 
 def check_forms(cell: Cell, written: list[bytes]) -> None:
@@ -55,11 +31,6 @@ def check_forms(cell: Cell, written: list[bytes]) -> None:
     cell.write(1, 2)
     cell.check()
     assert all(member.replica.directory.meta.seed is None for member in cell.running)
-
-
-def stop_waiting(member: TestMember) -> None:
-    member.started.cancel()
-    member.stop()
 
 
 @pytest.mark.parametrize(("holders", "size"), [((1,), 1), ((1,), 3), ((3,), 3), ((1, 2, 3), 3), ((2, 4), 5)])

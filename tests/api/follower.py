@@ -1,0 +1,47 @@
+"""A follower with its API, whose reads the test confirms."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from tests.api.harness import ApiHouse
+from tests.member.follower import FollowersHouse, FollowingReplica
+from znoded.api.site import ApiSite
+from znoded.daemon.native_api import api_backend
+
+
+class SlowReplica(FollowingReplica):
+    """Confirms reads when the test says so."""
+
+    answers: bool | None = True
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.asked: list[Callable[[bool], None]] = []
+
+    def confirm_reads(self, then: Callable[[bool], None]) -> None:
+        if self.answers is None:
+            self.asked.append(then)
+        else:
+            then(self.answers)
+
+
+class FollowersApi(FollowersHouse, ApiHouse):
+    """A follower with its API."""
+
+    replica: SlowReplica
+
+    def __init__(self) -> None:
+        FollowersHouse.__init__(self, SlowReplica)
+        self.site = ApiSite(api_backend(self.member))
+        self.site.start()
+        self.settle()
+
+    def pass_time(self, time_s: float, step_s: float = 0.5) -> None:  # type: ignore[override]
+        """Let time go by in steps."""
+        while time_s > 0:
+            self.now_ms += int(step_s * 1000)
+            self.clock.advance(step_s)
+            self.settle()
+            time_s -= step_s

@@ -1,0 +1,39 @@
+"""Opens the API's streams, reads their events, and makes their clients slow."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.api.harness import ApiHouse, HttpClient
+
+ALICE = "alice:secret"
+ONLY_CREATOR = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "auth", "id": ""}]
+MIB = 1024 * 1024
+
+
+def watch(house: ApiHouse, query: str, **options: Any) -> HttpClient:
+    client = house.dial()
+    client.send(f"watch?{query}", **options)
+    house.settle()
+    return client
+
+
+def events(client: HttpClient) -> list[tuple[int, str, str]]:
+    """Revision, event and key of what was told since the last look."""
+    return [
+        (line["revision"], event["event"], event["key"]) for line in client.lines() for event in line.get("events", ())
+    ]
+
+
+def leaders(client: HttpClient) -> list[str | None]:
+    return [line["leader"] and line["leader"]["value"] for line in client.lines() if line["type"] == "leader"]
+
+
+def block_after_each_write(client: HttpClient) -> None:
+    write = client.transport.write
+
+    def write_once(data: bytes) -> None:
+        write(data)
+        client.transport.block()
+
+    client.transport.write = write_once  # type: ignore[method-assign]

@@ -1,0 +1,43 @@
+"""A tree with a long history and a checkpoint on disk."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+
+from tests.tree.world import World
+from znoded.tree.options import TreeOptions
+from znoded.zab_raft.storage.checkpoint import Checkpoint
+
+MIB = 1 << 20
+OPTIONS = TreeOptions(history_bytes=MIB)
+PATHS = [b"/%d" % number for number in range(30)] + [b"/0/%d" % number for number in range(10)]
+
+
+class Written:
+    """A tree that a lot was done to, with its checkpoint in a directory, and what it was now and then."""
+
+    def __init__(self, path: Path) -> None:
+        path.mkdir()
+        self.house = World(OPTIONS)
+        self.checkpoint = Checkpoint(str(path))
+        self.house.tree.history.read_stored = self.checkpoint.get
+        self.copies: dict[int, dict[bytes, bytes]] = {}
+        self.client = self.house.session()
+        self.random = random.Random(4)
+
+    def work(self, count: int) -> None:
+        for number in range(count):
+            path = self.random.choice(PATHS)
+            if self.random.random() < 0.1:
+                self.client.delete(path)
+            elif path in self.house.tree.nodes:
+                self.client.set(path, b"d" * self.random.randrange(300))
+            else:
+                self.client.create(path)
+            if number % 100 == 0:
+                self.copies[self.house.tree.zxid] = dict(self.house.tree.nodes)
+
+    def store(self) -> None:
+        tree = self.house.tree
+        self.checkpoint.write(tree.take_changes(), tree.zxid, 1)
