@@ -112,7 +112,7 @@ def test_acknowledged_commands_survive_a_power_cut_after_any_operation(
         recording.check(commands_in(directory), count)
 
 
-def test_b26_acknowledged_commands_survive_a_power_cut_that_keeps_some_unsynced_sectors(
+def test_acknowledged_commands_survive_a_power_cut_that_keeps_some_unsynced_sectors(
     recording: Recording, directories: Callable[[], Path]
 ) -> None:
     for count in range(len(recording.operations) + 1):

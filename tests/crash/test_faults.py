@@ -133,7 +133,7 @@ def test_operation_that_fails_once_never_costs_an_acknowledged_command(quick_pat
     assert refused > 5
 
 
-def test_d14_failed_sync_poisons_the_log_although_the_next_would_work(tmp_path: Path) -> None:
+def test_failed_sync_poisons_the_log_although_the_next_would_work(tmp_path: Path) -> None:
     class OneBadSync(SplitFiles):
         bad = False
 

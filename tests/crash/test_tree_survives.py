@@ -100,7 +100,7 @@ def commands() -> list[bytes]:
     return made
 
 
-def test_b28_every_restart_has_the_tree_after_some_first_commands(
+def test_every_restart_has_the_tree_after_some_first_commands(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(increment_module, "PORTION_ITEMS", 4)

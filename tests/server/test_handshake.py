@@ -57,7 +57,7 @@ def test_requests_right_behind_the_connect_request_wait_for_it(house: House) -> 
     assert [reply[:4] for reply in replies] == [i4(1), i4(2)]
 
 
-def test_x8_a_client_from_the_future_is_closed_without_a_word(house: House) -> None:
+def test_a_client_that_has_seen_a_later_zxid_is_closed_without_a_response(house: House) -> None:
     client = house.connect()
     client.shake(zxid=10_000)
     assert client.transport.aborted

@@ -97,7 +97,7 @@ def hang(run, machine):
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["fails", "hangs"])
-def test_b3_one_follower_lags_and_slows_nobody_down(play, hangs):
+def test_one_follower_lags_and_slows_nobody_down(play, hangs):
     def steps(run, catch_up, flood, leader, _other, sick):
         hang(run, sick) if hangs else catch_up.fail(sick)
         flood(5.0, lambda: require(not leader.replica.has_backpressure, "B3", "writes are slowed down"))
@@ -174,7 +174,7 @@ def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
     ],
     ids=["no throttle", "no refusal"],
 )
-def test_b2_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, failing):
+def test_the_backlog_check_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, failing):
     monkeypatch.setattr(part, name, fault)
     monkeypatch.setattr(Backpressure, "refuses_entries", False)
     with pytest.raises(Violation, match="B2"):

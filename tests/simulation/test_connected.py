@@ -23,13 +23,13 @@ def silence(directory: Path, place: str, obstacle: str, is_serializable: bool = 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 @pytest.mark.parametrize("place", PLACES)
-def test_x9_a_holder_is_disconnected_before_its_session_expires(tmp_path: Path, place: str, obstacle: str) -> None:
+def test_a_holder_is_disconnected_before_its_session_expires(tmp_path: Path, place: str, obstacle: str) -> None:
     assert silence(tmp_path, place, obstacle).has_lost_connection
 
 
 @pytest.mark.parametrize("silent_share", [0.45, 0.7, 0.9])
 @pytest.mark.parametrize("place", PLACES)
-def test_x9_a_late_ping_keeps_no_connection_past_its_session(tmp_path: Path, place: str, silent_share: float) -> None:
+def test_a_late_ping_keeps_no_connection_past_its_session(tmp_path: Path, place: str, silent_share: float) -> None:
     simulation = Calm(SEED, tmp_path)
     with simulated(simulation):
         simulation.begin()
@@ -39,7 +39,7 @@ def test_x9_a_late_ping_keeps_no_connection_past_its_session(tmp_path: Path, pla
         assert holder.line is not line
 
 
-def test_x9_holds_for_a_client_with_serializable_reads(tmp_path: Path) -> None:
+def test_a_client_with_serializable_reads_is_disconnected_before_its_session_expires(tmp_path: Path) -> None:
     assert silence(tmp_path, "follower", "its server's uplink", is_serializable=True).has_lost_connection
 
 
@@ -50,6 +50,8 @@ def test_x9_holds_for_a_client_with_serializable_reads(tmp_path: Path) -> None:
         ("silent-clients-stay-connected", "proxy", "its own uplink"),
     ],
 )
-def test_x9_fails_without_the_rule(tmp_path: Path, bug: str, place: str, obstacle: str) -> None:
+def test_the_check_finds_a_client_that_stays_connected_past_its_session(
+    tmp_path: Path, bug: str, place: str, obstacle: str
+) -> None:
     with planted(bug), pytest.raises(Violation, match="X9"):
         silence(tmp_path, place, obstacle, is_serializable=True)

@@ -37,19 +37,21 @@ def outages(directory: Path, kind: type[Calm] = Calm, is_idle: bool = False) -> 
 
 @pytest.mark.parametrize("scope", SCOPES)
 @pytest.mark.parametrize("fault", FAULTS)
-def test_x10_holds_in_a_busy_cluster(tmp_path: Path, fault: str, scope: str) -> None:
+def test_an_outage_expires_no_running_clients_session_in_a_busy_cluster(tmp_path: Path, fault: str, scope: str) -> None:
     with outages(tmp_path) as outage:
         outage.once(fault, scope)
 
 
 @pytest.mark.parametrize("kind", [Calm, Alone, Standalone])
 @pytest.mark.parametrize("fault", FAULTS)
-def test_x10_holds_where_nobody_writes(tmp_path: Path, fault: str, kind: type[Calm]) -> None:
+def test_an_outage_expires_no_running_clients_session_in_an_idle_cluster(
+    tmp_path: Path, fault: str, kind: type[Calm]
+) -> None:
     with outages(tmp_path, kind, is_idle=True) as outage:
         outage.once(fault, "all")
 
 
 @pytest.mark.parametrize(("fault", "scope"), [("paused", "all"), ("full", "followers"), ("slow", "all")])
-def test_l3_a_dead_client_expires_although_the_outages_repeat(tmp_path: Path, fault: str, scope: str) -> None:
+def test_a_dead_client_expires_although_the_outages_repeat(tmp_path: Path, fault: str, scope: str) -> None:
     with outages(tmp_path) as outage:
         outage.repeatedly(fault, scope)

@@ -23,7 +23,7 @@ BEFORE_PROXIES = 18
 
 
 @pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
-def test_x4_x6_x7_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
+def test_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
     run(seed)
 
 

@@ -74,7 +74,7 @@ def test_an_undecodable_term_is_a_marshalling_error(house: World) -> None:
     assert house.tree.term == 1
 
 
-def test_x4_every_member_comes_to_the_same(house: World) -> None:
+def test_every_member_reaches_the_same_state(house: World) -> None:
     use_everything(house)
     other = Tree()
     for zxid, command in enumerate(house.log, 1):

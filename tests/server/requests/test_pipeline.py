@@ -37,7 +37,7 @@ def test_a_write_is_answered_when_it_is_committed(house: House, client: Client) 
     assert client.replies() == [(2, 0)]
 
 
-def test_x3_a_read_behind_the_sessions_own_write_waits_for_it(house: House, client: Client) -> None:
+def test_a_read_behind_the_sessions_own_write_waits_for_it(house: House, client: Client) -> None:
     client.send(set_data(2, b"/a", b"new"), get_data(3, b"/a"), ping())
     assert client.frames() == []
     house.replica.commit()
@@ -69,7 +69,7 @@ def test_writes_committed_one_by_one_answer_in_order(house: House, client: Clien
     assert client.replies() == [(3, -101), (4, 0)]
 
 
-def test_x7_the_event_of_an_own_write_comes_before_its_reply(house: House, client: Client) -> None:
+def test_the_event_of_an_own_write_comes_before_its_reply(house: House, client: Client) -> None:
     client.send(get_data(2, b"/a", watch=True), set_data(3, b"/a"))
     house.replica.commit()
     assert client.replies() == [(2, 0), (-1, 3), (3, 0)]

@@ -82,7 +82,7 @@ def test_a_joint_change_ends_where_its_steps_lead_one_by_one(before: Configurati
 
 
 @given(configurations(), st.lists(STEPS, min_size=1, max_size=3))
-def test_s1_majorities_before_and_after_a_change_overlap(before: Configuration, steps: list[Step]) -> None:
+def test_majorities_before_and_after_a_change_overlap(before: Configuration, steps: list[Step]) -> None:
     """Two sets of members, one deciding under each, are never apart."""
     change = ConfChange.of(*steps)
     if refuses(before, change):
@@ -118,7 +118,7 @@ def test_bytes_behind_a_change_are_an_error() -> None:
         ConfChange.decode(LEAVE_JOINT.encode() + b"\x00")
 
 
-def test_m1_a_simple_change_alters_one_voter() -> None:
+def test_a_simple_change_alters_one_voter() -> None:
     assert changed(THREE, ConfChange.of(add(4))) == Configuration.of([1, 2, 3, 4])
     assert refuses(THREE, ConfChange(ChangeKind.SIMPLE, (add(4), add(5))))
     assert refuses(THREE, ConfChange(ChangeKind.SIMPLE, (add(4), remove(1))))
@@ -126,7 +126,7 @@ def test_m1_a_simple_change_alters_one_voter() -> None:
     assert two_learners == Configuration.of([1, 2, 3], [4, 5])
 
 
-def test_m3_a_joint_configuration_is_left_before_the_next_change() -> None:
+def test_a_joint_configuration_is_left_before_the_next_change() -> None:
     joint = changed(THREE, enter_joint(add(4), add(5)))
     assert refuses(joint, ConfChange.of(add(6)))
     assert refuses(joint, enter_joint(add(6)))
@@ -135,7 +135,7 @@ def test_m3_a_joint_configuration_is_left_before_the_next_change() -> None:
     assert changed(joint, LEAVE_JOINT) == Configuration.of([1, 2, 3, 4, 5])
 
 
-def test_m9_a_demoted_voter_is_staged_until_the_joint_configuration_is_left() -> None:
+def test_a_demoted_voter_is_staged_until_the_joint_configuration_is_left() -> None:
     joint = changed(THREE, enter_joint(learn(3), add(4)))
     assert joint.learners_next == {3}
     assert not joint.learners
@@ -143,27 +143,27 @@ def test_m9_a_demoted_voter_is_staged_until_the_joint_configuration_is_left() ->
     assert (after.voters, after.learners, after.learners_next) == ({1, 2, 4}, {3}, set())
 
 
-def test_m9_a_voter_becomes_learner_and_voter_again() -> None:
+def test_a_voter_becomes_learner_and_voter_again() -> None:
     demoted = changed(THREE, ConfChange.of(learn(3)))
     assert (demoted.voters, demoted.learners) == ({1, 2}, {3})
     assert changed(demoted, ConfChange.of(add(3))) == THREE
 
 
-def test_m10_what_is_so_already_changes_nothing() -> None:
+def test_a_change_that_is_already_in_force_changes_nothing() -> None:
     assert changed(THREE, ConfChange.of(add(3))) == THREE
     assert changed(THREE, ConfChange.of(remove(9))) == THREE
     learner = Configuration.of([1], [2])
     assert changed(learner, ConfChange.of(learn(2))) == learner
 
 
-def test_m11_there_are_always_voters() -> None:
+def test_there_are_always_voters() -> None:
     one = Configuration.of([1])
     for change in (ConfChange.of(remove(1)), ConfChange.of(learn(1)), enter_joint(remove(1))):
         assert refuses(one, change)
     assert refuses(Configuration(), enter_joint(add(1)))
 
 
-def test_m14_an_id_is_used_once() -> None:
+def test_an_id_is_used_once() -> None:
     without_two = changed(THREE, ConfChange.of(remove(2)))
     assert refuses(without_two, ConfChange.of(add(2)))
     assert refuses(without_two, ConfChange.of(learn(2)))

@@ -61,7 +61,7 @@ def from_term(cell: Cell, member: int, term: int, last_term: int | None = None) 
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 5, 7])
-def test_s1_one_member_is_elected(size: int) -> None:
+def test_one_member_is_elected(size: int) -> None:
     cell = Cell(range(1, size + 1))
     cell.elect(1)
     assert [member for member, role in roles(cell).items() if role is Role.LEADER] == [1]
@@ -69,7 +69,7 @@ def test_s1_one_member_is_elected(size: int) -> None:
     assert {member.node.term for member in cell.members.values()} == {1}
 
 
-def test_s1_a_candidate_without_a_majority_is_not_elected() -> None:
+def test_a_candidate_without_a_majority_is_not_elected() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     candidate(cell)
     cell.deliver(lambda message: message.to == 2)
@@ -77,7 +77,7 @@ def test_s1_a_candidate_without_a_majority_is_not_elected() -> None:
     assert cell[1].role is Role.CANDIDATE
 
 
-def test_s13_one_vote_in_a_term() -> None:
+def test_one_vote_in_a_term() -> None:
     cell = Cell()
     cell.step(vote_request(2, 1, 5))
     cell.step(vote_request(3, 1, 5))
@@ -86,7 +86,7 @@ def test_s13_one_vote_in_a_term() -> None:
     assert cell.take() == [vote(1, 2, 5)], "the same answer to the same candidate"
 
 
-def test_s13_b6_a_vote_survives_a_restart() -> None:
+def test_a_vote_survives_a_restart() -> None:
     cell = Cell()
     cell.step(vote_request(2, 1, 5))
     cell.members[1].restart()
@@ -95,7 +95,7 @@ def test_s13_b6_a_vote_survives_a_restart() -> None:
     assert cell.take() == [vote(1, 3, 5, granted=False)]
 
 
-def test_d1_b24_a_vote_leaves_only_when_it_is_durable() -> None:
+def test_a_vote_leaves_only_when_it_is_durable() -> None:
     cell = Cell()
     cell.members[1].syncs = False
     cell.step(vote_request(2, 1, 5))
@@ -104,7 +104,7 @@ def test_d1_b24_a_vote_leaves_only_when_it_is_durable() -> None:
     assert cell.take() == [vote(1, 2, 5)]
 
 
-def test_d1_a_rejection_waits_for_the_state_it_depends_on() -> None:
+def test_a_rejection_waits_for_the_state_it_depends_on() -> None:
     cell = Cell()
     cell.members[1].syncs = False
     cell.step(vote_request(2, 1, 5))
@@ -115,7 +115,7 @@ def test_d1_a_rejection_waits_for_the_state_it_depends_on() -> None:
     assert cell.take() == [vote(1, 3, 5, granted=False)]
 
 
-def test_d1_votes_are_asked_for_only_when_the_own_one_is_durable() -> None:
+def test_votes_are_asked_for_only_when_the_own_one_is_durable() -> None:
     cell = Cell()
     cell.members[1].syncs = False
     candidate(cell)
@@ -124,7 +124,7 @@ def test_d1_votes_are_asked_for_only_when_the_own_one_is_durable() -> None:
     assert [type(message) for message in cell.take()] == [VoteRequest, VoteRequest]
 
 
-def test_d1_the_own_vote_counts_only_when_it_is_durable() -> None:
+def test_the_own_vote_counts_only_when_it_is_durable() -> None:
     cell = Cell([1])
     cell.members[1].syncs = False
     cell.do(1, lambda node: node.campaign())
@@ -133,7 +133,7 @@ def test_d1_the_own_vote_counts_only_when_it_is_durable() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_l1_who_cannot_store_its_vote_stays_in_its_term_and_follows_who_leads_there() -> None:
+def test_a_member_that_cannot_store_its_vote_stays_in_its_term_and_follows_its_leader() -> None:
     cell = Cell()
     cell.members[1].syncs = False
     candidate(cell)
@@ -143,7 +143,7 @@ def test_l1_who_cannot_store_its_vote_stays_in_its_term_and_follows_who_leads_th
     assert (cell[1].role, cell[1].leader) == (Role.FOLLOWER, 2)
 
 
-def test_l1_a_candidate_waits_an_election_from_when_it_asked() -> None:
+def test_a_candidate_waits_an_election_from_when_it_asked() -> None:
     cell = Cell()
     cell.members[1].syncs = False
     candidate(cell)
@@ -155,7 +155,7 @@ def test_l1_a_candidate_waits_an_election_from_when_it_asked() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_s10_b11_a_second_answer_of_a_voter_does_not_count() -> None:
+def test_a_second_answer_of_a_voter_does_not_count() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     candidate(cell)
     cell.take()
@@ -166,7 +166,7 @@ def test_s10_b11_a_second_answer_of_a_voter_does_not_count() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_s10_the_first_answer_of_a_voter_counts() -> None:
+def test_the_first_answer_of_a_voter_counts() -> None:
     cell = Cell()
     candidate(cell)
     cell.step(vote(2, 1, 1, granted=False))
@@ -174,14 +174,14 @@ def test_s10_the_first_answer_of_a_voter_counts() -> None:
     assert cell[1].role is Role.CANDIDATE
 
 
-def test_s10_a_stranger_does_not_count() -> None:
+def test_a_stranger_does_not_count() -> None:
     cell = Cell()
     candidate(cell)
     cell.step(vote(8, 1, 1))
     assert cell[1].role is Role.CANDIDATE
 
 
-def test_s9_b10_a_vote_of_an_older_term_does_not_count() -> None:
+def test_a_vote_of_an_older_term_does_not_count() -> None:
     cell = Cell()
     candidate(cell)
     cell.do(1, lambda node: node.campaign())
@@ -195,7 +195,7 @@ def test_s9_b10_a_vote_of_an_older_term_does_not_count() -> None:
     assert cell[1].role is Role.CANDIDATE, "nor does a refusal"
 
 
-def test_s9_a_pre_vote_is_no_vote() -> None:
+def test_a_pre_vote_is_no_vote() -> None:
     cell = Cell()
     candidate(cell)
     cell.take()
@@ -207,7 +207,7 @@ def test_s9_a_pre_vote_is_no_vote() -> None:
 
 
 @pytest.mark.parametrize("term", [1, 3])
-def test_s9_a_pre_vote_for_another_term_does_not_count(term: int) -> None:
+def test_a_pre_vote_for_another_term_does_not_count(term: int) -> None:
     cell = Cell()
     from_term(cell, 1, 1)
     cell.do(1, lambda node: node.campaign())
@@ -217,7 +217,7 @@ def test_s9_a_pre_vote_for_another_term_does_not_count(term: int) -> None:
     assert cell[1].role is Role.CANDIDATE
 
 
-def test_s9_the_own_vote_of_a_lost_election_does_not_count() -> None:
+def test_the_own_vote_of_a_lost_election_does_not_count() -> None:
     cell = Cell([1])
     cell.members[1].syncs = False
     cell.do(1, lambda node: node.campaign())
@@ -226,7 +226,7 @@ def test_s9_the_own_vote_of_a_lost_election_does_not_count() -> None:
     assert (cell[1].role, cell[1].term) == (Role.FOLLOWER, 7)
 
 
-def test_s4_no_vote_for_a_shorter_log() -> None:
+def test_no_vote_for_a_shorter_log() -> None:
     cell = Cell()
     from_term(cell, 1, 4, last_term=4)
     for last in ((1, 3), (0, 0), (9, 3)):
@@ -237,7 +237,7 @@ def test_s4_no_vote_for_a_shorter_log() -> None:
 
 
 @pytest.mark.parametrize("role", [Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE])
-def test_s7_a_higher_term_makes_a_follower(role: Role) -> None:
+def test_a_higher_term_makes_a_follower(role: Role) -> None:
     cell = Cell()
     if role is Role.PRE_CANDIDATE:
         cell.do(1, lambda node: node.campaign())
@@ -266,7 +266,7 @@ def test_s7_a_higher_term_makes_a_follower(role: Role) -> None:
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_b30_every_message_of_a_higher_term_ends_a_leadership(message: Message) -> None:
+def test_every_message_of_a_higher_term_ends_a_leadership(message: Message) -> None:
     cell = Cell()
     cell.elect(1)
     cell.step(message)
@@ -274,7 +274,7 @@ def test_b30_every_message_of_a_higher_term_ends_a_leadership(message: Message) 
 
 
 @pytest.mark.parametrize("message", [vote_request(2, 1, 9, pre_vote=True), vote(2, 1, 9, pre_vote=True)])
-def test_l2_a_pre_vote_ends_no_leadership(message: Message) -> None:
+def test_a_pre_vote_ends_no_leadership(message: Message) -> None:
     cell = Cell()
     cell.elect(1)
     cell.step(message)
@@ -297,7 +297,7 @@ def test_a_candidate_follows_the_leader_of_its_term() -> None:
     assert (cell[1].role, cell[1].leader) == (Role.FOLLOWER, 2)
 
 
-def test_s1_two_leaders_of_one_term_are_noticed() -> None:
+def test_two_leaders_of_one_term_are_noticed() -> None:
     cell = Cell()
     cell.elect(1)
     with pytest.raises(InvariantBroken, match="1 and 2 both lead term 1"):
@@ -306,7 +306,7 @@ def test_s1_two_leaders_of_one_term_are_noticed() -> None:
         cell.step(Heartbeat(2, 3, 1, 0, 0))
 
 
-def test_l1_members_campaign_at_random_times() -> None:
+def test_members_campaign_at_random_times() -> None:
     for number in (0, 4, 9):
         cell = Cell()
         cell.members[1].random_number = number
@@ -317,7 +317,7 @@ def test_l1_members_campaign_at_random_times() -> None:
         assert cell[1].role is Role.PRE_CANDIDATE
 
 
-def test_l1_a_split_vote_is_resolved() -> None:
+def test_a_split_vote_is_resolved() -> None:
     cell = Cell([1, 2])
     cell.do(1, lambda node: node.campaign())
     cell.do(2, lambda node: node.campaign())
@@ -330,7 +330,7 @@ def test_l1_a_split_vote_is_resolved() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_l1_an_election_comes_after_the_last_one_failed() -> None:
+def test_an_election_comes_after_the_last_one_failed() -> None:
     cell = Cell()
     candidate(cell)
     cell.take()
@@ -338,7 +338,7 @@ def test_l1_an_election_comes_after_the_last_one_failed() -> None:
     assert cell[1].role is Role.PRE_CANDIDATE
 
 
-def test_l2_a_member_that_was_away_does_not_disturb_the_leader() -> None:
+def test_a_member_that_was_away_does_not_disturb_the_leader() -> None:
     cell = Cell()
     cell.elect(1)
     for _ in range(5):
@@ -353,7 +353,7 @@ def test_l2_a_member_that_was_away_does_not_disturb_the_leader() -> None:
     assert cell[3].leader == 1
 
 
-def test_l2_a_leader_that_is_heard_is_defended() -> None:
+def test_a_leader_that_is_heard_is_defended() -> None:
     cell = Cell()
     cell.elect(1)
     cell.step(vote_request(3, 2, 9, last=(9, 9)))
@@ -368,7 +368,7 @@ def test_l2_a_leader_that_is_heard_is_defended() -> None:
     assert cell.take() == [VoteResponse(2, 3, 9, False, True, 1, 1)]
 
 
-def test_l2_a_leader_that_is_forgotten_is_not_defended() -> None:
+def test_a_leader_that_is_forgotten_is_not_defended() -> None:
     cell = Cell()
     cell.elect(1)
     cell.do(2, lambda node: node.forget_leader())
@@ -376,7 +376,7 @@ def test_l2_a_leader_that_is_forgotten_is_not_defended() -> None:
     assert [message.granted for message in cell.take() if isinstance(message, VoteResponse)] == [True]
 
 
-def test_l2_a_pre_vote_changes_nothing_at_the_one_asked() -> None:
+def test_a_pre_vote_changes_nothing_at_the_one_asked() -> None:
     cell = Cell()
     cell.step(vote_request(3, 1, 9, pre_vote=True))
     assert (cell[1].term, cell[1].leader) == (0, NOBODY)
@@ -384,7 +384,7 @@ def test_l2_a_pre_vote_changes_nothing_at_the_one_asked() -> None:
     assert cell.take() == [vote(1, 3, 9, pre_vote=True)]
 
 
-def test_l3_a_leader_without_a_quorum_steps_down() -> None:
+def test_a_leader_without_a_quorum_steps_down() -> None:
     cell = Cell()
     cell.elect(1)
     cell.tick(1, 10)  # the first one looks back at the election
@@ -395,7 +395,7 @@ def test_l3_a_leader_without_a_quorum_steps_down() -> None:
     assert (cell[1].role, cell[1].leader, cell[1].term) == (Role.FOLLOWER, NOBODY, 1)
 
 
-def test_l3_a_leader_with_a_quorum_goes_on() -> None:
+def test_a_leader_with_a_quorum_goes_on() -> None:
     cell = Cell()
     cell.elect(1)
     for _ in range(50):
@@ -405,7 +405,7 @@ def test_l3_a_leader_with_a_quorum_goes_on() -> None:
 
 
 @pytest.mark.parametrize("message", [Heartbeat(1, 3, 1, 0, 0), AppendRequest(1, 3, 1, 0, 0, (), 0)])
-def test_l4_b22_a_member_stuck_in_a_higher_term_is_freed(message: Message) -> None:
+def test_a_member_stuck_in_a_higher_term_is_freed(message: Message) -> None:
     """Its requests are refused as the leader is heard; so it tells the leader of its term."""
     cell = Cell()
     cell.elect(1)
@@ -421,7 +421,7 @@ def test_l4_b22_a_member_stuck_in_a_higher_term_is_freed(message: Message) -> No
     assert cell[3].leader == 1
 
 
-def test_l4_a_stale_pre_vote_is_refused_aloud() -> None:
+def test_a_stale_pre_vote_gets_a_rejection() -> None:
     """Or its asker, which the quorum may need, would never hear of the newer term."""
     cell = Cell()
     from_term(cell, 1, 7)
@@ -432,7 +432,7 @@ def test_l4_a_stale_pre_vote_is_refused_aloud() -> None:
     assert cell[2].term == 7
 
 
-def test_l4_other_stale_messages_are_not_answered() -> None:
+def test_other_stale_messages_are_not_answered() -> None:
     cell = Cell()
     from_term(cell, 1, 7)
     cell.step(vote_request(2, 1, 3))
@@ -440,7 +440,7 @@ def test_l4_other_stale_messages_are_not_answered() -> None:
     assert cell.take() == []
 
 
-def test_l4_b22_a_member_of_higher_term_and_shorter_log_does_not_block() -> None:
+def test_a_member_of_higher_term_and_shorter_log_does_not_block() -> None:
     cell = Cell()
     from_term(cell, 1, 5, last_term=5)
     from_term(cell, 2, 5, last_term=5)
@@ -453,7 +453,7 @@ def test_l4_b22_a_member_of_higher_term_and_shorter_log_does_not_block() -> None
 
 
 @pytest.mark.parametrize("centre", [1, 2])
-def test_l5_a_star_has_a_stable_leader(centre: int) -> None:
+def test_a_star_shaped_partition_has_a_stable_leader(centre: int) -> None:
     """Links between the other members are down: the shape of Cloudflare's outage of 2020."""
     cell = Cell([1, 2, 3])
     for member in cell.members.values():
@@ -471,7 +471,7 @@ def test_l5_a_star_has_a_stable_leader(centre: int) -> None:
     assert len(terms) == 1
 
 
-def test_m13_l17_a_learner_never_campaigns_but_votes() -> None:
+def test_a_learner_never_campaigns_but_votes() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.do(3, lambda node: node.campaign())
     cell.tick(3, 50)
@@ -481,7 +481,7 @@ def test_m13_l17_a_learner_never_campaigns_but_votes() -> None:
     assert cell.take() == [vote(3, 1, 2)]
 
 
-def test_l17_a_learner_does_not_defend_a_leader_that_is_silent() -> None:
+def test_a_learner_does_not_defend_a_leader_that_is_silent() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
     cell.tick(3, 33)
@@ -495,7 +495,7 @@ def test_a_message_for_another_member_is_nothing() -> None:
     assert cell[1].term == 0
 
 
-def test_b34_heartbeats_have_to_be_faster_than_elections() -> None:
+def test_heartbeats_have_to_be_faster_than_elections() -> None:
     with pytest.raises(ValueError, match="heartbeat interval of 6 ticks"):
         Options(election_ticks=10, heartbeat_ticks=6)
     with pytest.raises(ValueError, match="reads is 0"):

@@ -43,62 +43,62 @@ def write(log: RaftLog) -> list[Entry]:
     return entries
 
 
-def test_s3_entries_that_fit_are_taken() -> None:
+def test_entries_that_fit_are_taken() -> None:
     log = log_of([1, 1])
     assert log.try_append(2, 1, entries_of([2], 3), commit=0) == 3
     assert terms_of(log) == [1, 1, 2]
 
 
 @pytest.mark.parametrize(("index", "term"), [(2, 2), (3, 1), (9, 1)])
-def test_s3_entries_that_do_not_fit_are_not(index: int, term: int) -> None:
+def test_entries_that_do_not_fit_are_rejected(index: int, term: int) -> None:
     log = log_of([1, 1])
     assert log.try_append(index, term, entries_of([3], index + 1), commit=9) is None
     assert (terms_of(log), log.committed) == ([1, 1], 0)
 
 
-def test_s8_b8_an_old_append_cuts_nothing_that_matches() -> None:
+def test_an_old_append_cuts_nothing_that_matches() -> None:
     log = log_of([1, 1, 2, 2])
     assert log.try_append(0, 0, entries_of([1, 1]), commit=0) == 2
     assert terms_of(log) == [1, 1, 2, 2]
     assert log.unstable.take_entries() == [], "nothing is to be written"
 
 
-def test_s8_only_what_differs_is_replaced() -> None:
+def test_only_what_differs_is_replaced() -> None:
     log = log_of([1, 1, 1, 1])
     log.try_append(1, 1, entries_of([1, 3], 2), commit=0)
     assert terms_of(log) == [1, 1, 3]
     assert [entry.index for entry in log.unstable.take_entries()] == [3]
 
 
-def test_s8_what_is_committed_is_never_replaced() -> None:
+def test_what_is_committed_is_never_replaced() -> None:
     log = log_of([1, 1, 1], committed=2)
     with pytest.raises(InvariantBroken, match="entry 2 is replaced"):
         log.try_append(1, 1, entries_of([2], 2), commit=0)
 
 
-def test_s12_a_follower_commits_no_further_than_the_message_reaches() -> None:
+def test_a_follower_commits_no_further_than_the_message_reaches() -> None:
     log = log_of([1, 1, 1, 1])
     log.try_append(1, 1, entries_of([1], 2), commit=4)
     assert log.committed == 2
 
 
-def test_s7_the_commit_never_goes_back() -> None:
+def test_the_commit_never_goes_back() -> None:
     log = log_of([1, 1], committed=2)
     log.commit_to(1)
     assert log.committed == 2
 
 
-def test_b33_a_commit_beyond_the_log_is_a_lost_tail() -> None:
+def test_a_commit_beyond_the_log_is_a_lost_tail() -> None:
     with pytest.raises(LostTail, match="lost acknowledged data"):
         log_of([1]).commit_to(2)
 
 
-def test_d5_a_stored_commit_beyond_the_stored_log_is_refused() -> None:
+def test_a_stored_commit_beyond_the_stored_log_is_refused() -> None:
     with pytest.raises(InvariantBroken, match="committed up to 3, but the log ends at 2"):
         log_of([1, 1], committed=3)
 
 
-def test_d7_a_write_of_replaced_entries_makes_nothing_stable() -> None:
+def test_a_write_of_replaced_entries_makes_nothing_stable() -> None:
     log = log_of([1])
     log.append(entries_of([2, 2], 2))
     old = log.unstable.take_entries()
@@ -111,7 +111,7 @@ def test_d7_a_write_of_replaced_entries_makes_nothing_stable() -> None:
     assert (log.stable_index, log.stored.last_index) == (2, 2)
 
 
-def test_d9_only_durable_entries_are_handed_out() -> None:
+def test_only_durable_entries_are_handed_out() -> None:
     log = log_of([1])
     log.append(entries_of([1, 1], 2))
     log.commit_to(3)
@@ -121,7 +121,7 @@ def test_d9_only_durable_entries_are_handed_out() -> None:
     assert [entry.index for entry in log.take_committed(1 << 20)] == [2, 3]
 
 
-def test_d20_committed_entries_come_in_pages_each_once() -> None:
+def test_committed_entries_come_in_pages_each_once() -> None:
     log = log_of([1] * 5, committed=4)
     pages = [[entry.index for entry in log.take_committed(most_bytes=70)] for _ in range(4)]
     assert pages == [[1, 2], [3, 4], [], []]
@@ -133,7 +133,7 @@ def test_applied_stays_within_what_was_handed_out() -> None:
         log.applied_to(1)
 
 
-def test_d11_the_term_in_front_of_the_first_entry_is_known() -> None:
+def test_the_term_in_front_of_the_first_entry_is_known() -> None:
     log = log_of([4, 4, 5], committed=3)
     log.take_committed(1 << 20)
     log.applied_to(3)
@@ -155,14 +155,14 @@ def test_a_checkpoint_of_another_log_is_refused(wrong: Snapshot) -> None:
         stored.compact(wrong, keep_from=1)
 
 
-def test_b14_b17_a_match_at_a_compacted_entry_is_none() -> None:
+def test_a_match_at_a_compacted_entry_is_none() -> None:
     log = log_of([5], base=10, base_term=4)
     assert log.try_append(0, 0, entries_of([5], 1), commit=0) is None
     assert log.term(9) is None
     assert not log.matches(9, 0)
 
 
-def test_s8_a_snapshot_replaces_the_log_only_ahead_of_the_commit() -> None:
+def test_a_snapshot_replaces_the_log_only_ahead_of_the_commit() -> None:
     log = log_of([1, 1, 1], committed=2)
     with pytest.raises(InvariantBroken, match="a snapshot of 2"):
         log.restore(Snapshot(2, 2, THREE))
@@ -199,7 +199,7 @@ def test_a_newer_snapshot_takes_the_place_of_one_being_installed() -> None:
         ([3, 3], 2, 1, (0, 0)),
     ],
 )
-def test_l6_whole_terms_are_skipped_to_find_a_match(
+def test_whole_terms_are_skipped_to_find_a_match(
     terms: list[int], index: int, term: int, expected: tuple[int, int]
 ) -> None:
     assert log_of(terms).last_possible_match(index, term) == expected
@@ -209,11 +209,11 @@ def test_l6_whole_terms_are_skipped_to_find_a_match(
     ("last_index", "last_term", "expected"),
     [(3, 2, True), (2, 2, False), (1, 3, True), (9, 1, False), (4, 2, True)],
 )
-def test_s4_up_to_date_goes_by_term_then_by_index(last_index: int, last_term: int, expected: bool) -> None:
+def test_up_to_date_goes_by_term_then_by_index(last_index: int, last_term: int, expected: bool) -> None:
     assert log_of([1, 2, 2]).is_up_to_date(last_index, last_term) is expected
 
 
-def test_m6_two_open_changes_are_noticed() -> None:
+def test_two_open_changes_are_noticed() -> None:
     change = [Entry(index, 1, EntryKind.CONFIGURATION, b"") for index in (1, 2)]
     log = RaftLog(StoredLog(Snapshot(0, 0, THREE)), 0)
     log.append(change)

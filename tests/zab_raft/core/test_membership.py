@@ -74,7 +74,7 @@ def configurations(cell: Cell) -> dict[int, str]:
     return {member.id: str(member.node.configuration) for member in cell.members.values()}
 
 
-def test_m1_a_voter_is_added_and_removed() -> None:
+def test_a_voter_is_added_and_removed() -> None:
     cell = Cell()
     cell.elect(1)
     cell.add(4)
@@ -87,7 +87,7 @@ def test_m1_a_voter_is_added_and_removed() -> None:
     assert refusal(cell, ConfChange(ChangeKind.SIMPLE, (remove(3), remove(4)))) is Reason.BAD_CHANGE
 
 
-def test_m3_one_change_at_a_time() -> None:
+def test_one_change_at_a_time() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[1].applies = False
@@ -99,7 +99,7 @@ def test_m3_one_change_at_a_time() -> None:
     change(cell, 1, ConfChange.of(learn(5)))
 
 
-def test_m3_a_new_leader_waits_for_what_its_predecessor_may_have_proposed() -> None:
+def test_a_new_leader_waits_for_what_its_predecessor_may_have_proposed() -> None:
     cell = Cell()
     cell.elect(1)
     cell.elect(2)
@@ -114,7 +114,7 @@ def test_m3_a_new_leader_waits_for_what_its_predecessor_may_have_proposed() -> N
     change(cell, 1, ConfChange.of(learn(5)))
 
 
-def test_m3_a_joint_configuration_is_left_before_the_next_change() -> None:
+def test_a_joint_configuration_is_left_before_the_next_change() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, joint(remove(3)))
@@ -126,7 +126,7 @@ def test_m3_a_joint_configuration_is_left_before_the_next_change() -> None:
     assert refusal(cell, LEAVE_JOINT) is Reason.BAD_CHANGE
 
 
-def test_m4_b2_no_change_before_a_commit_of_the_own_term() -> None:
+def test_no_change_before_a_commit_of_the_own_term() -> None:
     """The case of Ongaro 2015: two leaders, each with a change of one member that the other one does not know."""
     cell = Cell([1, 2, 3, 4])
     cell.do(1, lambda node: node.campaign())
@@ -137,7 +137,7 @@ def test_m4_b2_no_change_before_a_commit_of_the_own_term() -> None:
     change(cell, 1, ConfChange.of(add(5)))
 
 
-def test_m5_b19_no_campaign_with_a_change_that_is_not_applied() -> None:
+def test_no_campaign_with_a_change_that_is_not_applied() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[2].applies = False
@@ -150,7 +150,7 @@ def test_m5_b19_no_campaign_with_a_change_that_is_not_applied() -> None:
     assert cell[2].role is Role.PRE_CANDIDATE
 
 
-def test_m5_a_member_with_an_open_change_does_not_take_over_either() -> None:
+def test_a_member_with_an_open_change_does_not_take_over_either() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[2].applies = False
@@ -161,14 +161,14 @@ def test_m5_a_member_with_an_open_change_does_not_take_over_either() -> None:
     assert cell[2].role is Role.FOLLOWER
 
 
-def test_m6_b35_an_open_change_in_front_of_another_is_noticed() -> None:
+def test_an_open_change_in_front_of_another_is_noticed() -> None:
     cell = Cell()
     entries = (change_entry(1, 1, ConfChange.of(learn(4))), change_entry(2, 1, ConfChange.of(learn(5))))
     with pytest.raises(InvariantBroken, match="none is committed"):
         cell.step(AppendRequest(1, 2, 1, 0, 0, entries, 0))
 
 
-def test_m6_b35_a_change_and_the_commit_of_the_last_one_are_stored_together() -> None:
+def test_a_change_and_the_commit_of_the_last_one_are_stored_together() -> None:
     """In one record: torn apart, a member would come back with two changes and not know that the first one counts."""
     cell = Cell()
     cell.elect(1)
@@ -188,7 +188,7 @@ def test_m6_b35_a_change_and_the_commit_of_the_last_one_are_stored_together() ->
     assert sum(len(ready.entries) for ready in member.writes) == 2
 
 
-def test_m6_a_stored_log_with_two_open_changes_is_refused() -> None:
+def test_a_stored_log_with_two_open_changes_is_refused() -> None:
     cell = Cell()
     entries = [change_entry(1, 1, ConfChange.of(learn(4))), change_entry(2, 1, ConfChange.of(learn(5)))]
     with pytest.raises(InvariantBroken, match="none is committed"):
@@ -196,7 +196,7 @@ def test_m6_a_stored_log_with_two_open_changes_is_refused() -> None:
     cell.add(2, THREE, entries, HardState(1, 0, 1))
 
 
-def test_m7_b32_a_removed_leader_steps_down_and_the_others_go_on() -> None:
+def test_a_removed_leader_steps_down_and_the_others_go_on() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, ConfChange.of(remove(1)))
@@ -208,7 +208,7 @@ def test_m7_b32_a_removed_leader_steps_down_and_the_others_go_on() -> None:
     cell.elect(2)
 
 
-def test_m7_s11_a_leader_that_is_being_removed_does_not_count_itself() -> None:
+def test_a_leader_that_is_being_removed_does_not_count_itself() -> None:
     cell = Cell([1, 2, 3])
     cell.elect(1)
     change(cell, 1, joint(remove(1), remove(2)))
@@ -221,7 +221,7 @@ def test_m7_s11_a_leader_that_is_being_removed_does_not_count_itself() -> None:
     assert cell[1].committed_index == 3
 
 
-def test_m7_a_demoted_leader_steps_down() -> None:
+def test_a_demoted_leader_steps_down() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, ConfChange.of(learn(1)))
@@ -230,7 +230,7 @@ def test_m7_a_demoted_leader_steps_down() -> None:
     assert cell[1].configuration == Configuration(frozenset({2, 3}), learners=frozenset({1}), highest_id=3)
 
 
-def test_m8_b20_the_leader_leaves_a_joint_configuration_once() -> None:
+def test_the_leader_leaves_a_joint_configuration_once() -> None:
     cell = Cell()
     cell.elect(1)
     cell.add(4)
@@ -246,7 +246,7 @@ def test_m8_b20_the_leader_leaves_a_joint_configuration_once() -> None:
     assert set(configurations(cell).values()) == {"voters=(1 2 3 4 5)"}
 
 
-def test_m8_l11_a_new_leader_leaves_the_joint_configuration() -> None:
+def test_a_new_leader_leaves_the_joint_configuration() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, joint(remove(3), auto_leave=True))
@@ -259,7 +259,7 @@ def test_m8_l11_a_new_leader_leaves_the_joint_configuration() -> None:
     assert configurations(cell)[2] == "voters=(1 2)"
 
 
-def test_l11_a_transfer_that_fails_does_not_keep_the_cell_joint() -> None:
+def test_a_transfer_that_fails_does_not_keep_the_cell_joint() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[1].applies = False
@@ -277,7 +277,7 @@ def test_l11_a_transfer_that_fails_does_not_keep_the_cell_joint() -> None:
     assert configurations(cell)[1] == "voters=(1 2)"
 
 
-def test_m9_progress_is_kept_when_a_member_is_promoted_and_demoted() -> None:
+def test_progress_is_kept_when_a_member_is_promoted_and_demoted() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
     cell.propose(1, b"a")
@@ -289,7 +289,7 @@ def test_m9_progress_is_kept_when_a_member_is_promoted_and_demoted() -> None:
         assert cell[1].progress[3].match_index >= match >= 2
 
 
-def test_m13_a_learner_does_not_count() -> None:
+def test_a_learner_does_not_count() -> None:
     cell = Cell([1, 2], learners=[3, 4, 5])
     cell.elect(1)
     cell.propose(1, b"a")
@@ -302,7 +302,7 @@ def test_m13_a_learner_does_not_count() -> None:
     assert cell[1].role is Role.FOLLOWER, "their answers keep no quorum"
 
 
-def test_m2_a_joint_commit_needs_both_halves() -> None:
+def test_a_joint_commit_needs_both_halves() -> None:
     cell = Cell([1, 2, 3])
     cell.elect(1)
     change(cell, 1, joint(remove(2), remove(3)))
@@ -313,7 +313,7 @@ def test_m2_a_joint_commit_needs_both_halves() -> None:
     assert cell[1].committed_index == 3
 
 
-def test_m2_a_joint_election_needs_both_halves() -> None:
+def test_a_joint_election_needs_both_halves() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     cell.elect(1)
     change(cell, 1, joint(remove(3), remove(4), remove(5)))
@@ -327,7 +327,7 @@ def test_m2_a_joint_election_needs_both_halves() -> None:
     assert cell[2].role is Role.CANDIDATE
 
 
-def test_m2_a_joint_leader_needs_both_halves_to_stay() -> None:
+def test_a_joint_leader_needs_both_halves_to_stay() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     cell.elect(1)
     change(cell, 1, joint(remove(3), remove(4), remove(5)))
@@ -339,7 +339,7 @@ def test_m2_a_joint_leader_needs_both_halves_to_stay() -> None:
     assert cell[1].role is Role.FOLLOWER
 
 
-def test_l12_b21_what_each_half_knows_of_the_commit_is_told_with_the_votes() -> None:
+def test_what_each_half_knows_of_the_commit_is_told_with_the_votes() -> None:
     """3 knows that the change to {2, 3, 4} is committed, and cannot win; 1 could win, and does not know.
 
     etcd #12359: a majority of both halves is up, and elects nobody.
@@ -364,7 +364,7 @@ def test_l12_b21_what_each_half_knows_of_the_commit_is_told_with_the_votes() -> 
     assert cell.leader.id in (2, 3)
 
 
-def test_l12_a_candidate_that_learns_of_a_change_stops() -> None:
+def test_a_candidate_that_learns_of_a_change_stops() -> None:
     cell = Cell()
     entry = change_entry(1, 1, ConfChange.of(learn(4)))
     cell.add(1, THREE, [entry], HardState(1, NOBODY, 0))
@@ -374,7 +374,7 @@ def test_l12_a_candidate_that_learns_of_a_change_stops() -> None:
     assert (cell[1].role, cell[1].committed_index) == (Role.FOLLOWER, 1)
 
 
-def test_l12_a_commit_is_learned_only_with_the_entry() -> None:
+def test_a_commit_is_learned_only_with_the_entry() -> None:
     cell = Cell()
     entry = Entry(1, 1, EntryKind.COMMAND, b"")
     cell.add(1, THREE, [entry], HardState(3, NOBODY, 0))
@@ -385,7 +385,7 @@ def test_l12_a_commit_is_learned_only_with_the_entry() -> None:
     assert cell[1].committed_index == 1
 
 
-def test_m14_a_removed_member_is_not_heard() -> None:
+def test_a_removed_member_is_not_heard() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, ConfChange.of(remove(3)))
@@ -402,7 +402,7 @@ def test_m14_a_removed_member_is_not_heard() -> None:
     assert cell.take() == []
 
 
-def test_m14_a_removed_id_does_not_come_back() -> None:
+def test_a_removed_id_does_not_come_back() -> None:
     cell = Cell()
     cell.elect(1)
     change(cell, 1, ConfChange.of(remove(3)))
@@ -410,7 +410,7 @@ def test_m14_a_removed_id_does_not_come_back() -> None:
     assert refusal(cell, ConfChange.of(add(3))) is Reason.BAD_CHANGE
 
 
-def test_l17_a_quorum_can_need_a_learner_that_was_promoted_unaware() -> None:
+def test_a_quorum_can_need_a_learner_that_was_promoted_unaware() -> None:
     """2 knows that 3 votes; 3 and 4, who know of no change, have to answer."""
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
@@ -451,7 +451,7 @@ def test_five_replace_three_one_by_one_under_load() -> None:
     assert cell[6].applied_index == cell[1].applied_index
 
 
-def test_m15_a_change_that_is_cut_from_a_followers_log_was_never_in_force() -> None:
+def test_a_change_that_is_cut_from_a_followers_log_was_never_in_force() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     before = cell.elect(1).configuration
     change(cell, 1, joint(remove(5)))

@@ -51,7 +51,7 @@ def test_nothing_to_do_is_no_ready() -> None:
     assert node.ready() is None
 
 
-def test_d4_entries_and_hard_state_come_in_one_ready() -> None:
+def test_entries_and_hard_state_come_in_one_ready() -> None:
     node = new_node()
     node.step(append(1, 3, (0, 0), command(1, 3), command(2, 3), commit=1))
     ready = take(node)
@@ -93,7 +93,7 @@ def test_an_answer_waits_for_the_writes_under_way() -> None:
     assert take(node).messages == [AppendResponse(2, 1, 3, 1)]
 
 
-def test_d1_whom_another_leads_by_now_asks_for_no_votes() -> None:
+def test_a_candidate_that_has_found_a_leader_requests_no_votes() -> None:
     """The write that takes the entries which its request promises can be durable when the request may leave."""
     node = new_node((command(1, 2), command(2, 2)), HardState(2, NOBODY, 1))
     node.campaign()
@@ -107,7 +107,7 @@ def test_d1_whom_another_leads_by_now_asks_for_no_votes() -> None:
     assert node.after_sync(standing) == []
 
 
-def test_d7_b23_a_late_report_does_not_count_for_what_looks_the_same() -> None:
+def test_a_late_report_does_not_count_for_what_looks_the_same() -> None:
     """Entry 2 is of term 1, then of term 3, then of term 1 again, in the log of a leader of term 4."""
     node = new_node((command(1, 1),), HardState(1, NOBODY, 1))
     node.step(append(1, 2, (1, 1), command(2, 1)))
@@ -125,7 +125,7 @@ def test_d7_b23_a_late_report_does_not_count_for_what_looks_the_same() -> None:
     assert take(node).committed == [command(2, 1)]
 
 
-def test_d8_a_tail_is_known_to_be_stable_after_the_term_changed() -> None:
+def test_a_tail_is_known_to_be_stable_after_the_term_changed() -> None:
     """With no entries to write any more: the write of the new term says how the log ends."""
     node = new_node((command(1, 1),), HardState(1, NOBODY, 1))
     node.step(append(1, 1, (1, 1), command(2, 1)))
@@ -160,7 +160,7 @@ def test_a_member_whose_invariant_broke_takes_no_call_any_more() -> None:
         assert again.value is broken.value
 
 
-def test_d6_an_overwrite_is_a_write_of_its_own() -> None:
+def test_an_overwrite_is_a_write_of_its_own() -> None:
     node = new_node((command(1, 1), command(2, 1)), HardState(1, NOBODY, 1))
     node.step(append(3, 2, (1, 1), command(2, 2), command(3, 2)))
     ready = take(node)
@@ -168,7 +168,7 @@ def test_d6_an_overwrite_is_a_write_of_its_own() -> None:
     assert ready.hard_state == HardState(2, NOBODY, 1)
 
 
-def test_s5_what_is_applied_is_what_was_committed_after_an_overwrite() -> None:
+def test_what_is_applied_is_what_was_committed_after_an_overwrite() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"lost")

@@ -67,7 +67,7 @@ def test_replication_goes_on_until_the_window_is_full() -> None:
     assert progress.may_send
 
 
-def test_s7_the_match_never_goes_back() -> None:
+def test_the_match_never_goes_back() -> None:
     progress = new_progress()
     assert progress.acknowledged(5)
     assert not progress.acknowledged(5)
@@ -75,7 +75,7 @@ def test_s7_the_match_never_goes_back() -> None:
     assert (progress.match_index, progress.next_index) == (5, 6)
 
 
-def test_b12_a_rejection_below_the_match_is_stale() -> None:
+def test_a_rejection_below_the_match_is_stale() -> None:
     progress = new_progress()
     progress.acknowledged(5)
     progress.become_replicate()
@@ -96,7 +96,7 @@ def test_b12_a_rejection_below_the_match_is_stale() -> None:
         )
     )
 )
-def test_b13_next_is_always_beyond_the_match(calls: list[tuple[object, ...]]) -> None:
+def test_next_is_always_beyond_the_match(calls: list[tuple[object, ...]]) -> None:
     progress = new_progress(next_index=10)
     for name, *arguments in calls:
         if name == "snapshot_failed" and progress.mode is not Mode.SNAPSHOT:
@@ -116,7 +116,7 @@ def test_a_progress_that_cannot_be_is_noticed() -> None:
         progress.check()
 
 
-def test_l8_after_a_snapshot_sending_goes_on_behind_it() -> None:
+def test_after_a_snapshot_sending_goes_on_behind_it() -> None:
     progress = new_progress()
     progress.become_snapshot(20)
     assert not progress.may_send
@@ -124,7 +124,7 @@ def test_l8_after_a_snapshot_sending_goes_on_behind_it() -> None:
     assert (progress.mode, progress.next_index) == (Mode.PROBE, 21)
 
 
-def test_l8_a_failed_snapshot_begins_at_the_match_again() -> None:
+def test_a_failed_snapshot_begins_at_the_match_again() -> None:
     progress = new_progress()
     progress.acknowledged(3)
     progress.become_snapshot(20)
@@ -139,7 +139,7 @@ def test_nothing_is_sent_beside_a_snapshot() -> None:
         progress.sent(21, 10, commit=0)
 
 
-def test_s12_a_commit_is_told_as_far_as_the_message_reaches() -> None:
+def test_a_commit_is_told_as_far_as_the_message_reaches() -> None:
     progress = new_progress(next_index=4)
     progress.become_replicate()
     progress.next_index = 4

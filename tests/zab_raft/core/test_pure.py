@@ -34,7 +34,7 @@ def imports_of(path: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.name)
-def test_s14_b29_the_core_imports_no_thread_clock_or_random_source(path: Path) -> None:
+def test_the_core_imports_no_thread_clock_or_random_source(path: Path) -> None:
     imports = imports_of(path)
     assert {name.split(".")[0] for name in imports} <= ALLOWED
     ours = {name for name in imports if name.startswith("znoded")}

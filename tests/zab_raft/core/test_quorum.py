@@ -23,12 +23,12 @@ def naive_committed(voters: frozenset[int], acknowledged: dict[int, int]) -> int
 
 
 @given(VOTERS.filter(bool), ACKNOWLEDGED)
-def test_s11_committed_is_what_a_majority_has(voters: frozenset[int], acknowledged: dict[int, int]) -> None:
+def test_committed_is_what_a_majority_has(voters: frozenset[int], acknowledged: dict[int, int]) -> None:
     assert quorum.committed(voters, acknowledged) == naive_committed(voters, acknowledged)
 
 
 @given(VOTERS, VOTERS, ACKNOWLEDGED)
-def test_m2_joint_committed_needs_both_halves(
+def test_joint_committed_needs_both_halves(
     voters: frozenset[int], outgoing: frozenset[int], acknowledged: dict[int, int]
 ) -> None:
     joint = quorum.joint_committed(voters, outgoing, acknowledged)
@@ -37,7 +37,7 @@ def test_m2_joint_committed_needs_both_halves(
 
 
 @given(VOTERS.filter(bool), VOTES)
-def test_s10_a_vote_is_decided_by_distinct_voters_only(voters: frozenset[int], votes: dict[int, bool]) -> None:
+def test_a_vote_is_decided_by_distinct_voters_only(voters: frozenset[int], votes: dict[int, bool]) -> None:
     yes = sum(votes.get(voter, False) for voter in voters)
     no = sum(not votes.get(voter, True) for voter in voters)
     result = quorum.vote(voters, votes)
@@ -46,7 +46,7 @@ def test_s10_a_vote_is_decided_by_distinct_voters_only(voters: frozenset[int], v
 
 
 @given(VOTERS.filter(bool), VOTERS.filter(bool), VOTES)
-def test_m2_a_joint_vote_is_won_in_both_halves(
+def test_a_joint_vote_is_won_in_both_halves(
     voters: frozenset[int], outgoing: frozenset[int], votes: dict[int, bool]
 ) -> None:
     halves = {quorum.vote(voters, votes), quorum.vote(outgoing, votes)}
@@ -56,7 +56,7 @@ def test_m2_a_joint_vote_is_won_in_both_halves(
 
 
 @given(VOTERS.filter(bool), VOTERS.filter(bool), VOTES, VOTES)
-def test_s1_two_candidates_cannot_both_win_with_one_vote_each(
+def test_two_candidates_cannot_both_win_with_one_vote_each(
     voters: frozenset[int], outgoing: frozenset[int], first: dict[int, bool], second: dict[int, bool]
 ) -> None:
     """Even when the second one already decides by the joint configuration and the first by the old one alone."""
@@ -74,7 +74,7 @@ def test_s1_two_candidates_cannot_both_win_with_one_vote_each(
         ({4: 9, 5: 9, 6: 9}, 0),
     ],
 )
-def test_s11_three_voters_commit(acknowledged: dict[int, int], expected: int) -> None:
+def test_three_voters_commit(acknowledged: dict[int, int], expected: int) -> None:
     assert quorum.committed({1, 2, 3}, acknowledged) == expected
 
 

@@ -39,7 +39,7 @@ def uncommitted_leader(voters: tuple[int, ...] = (1, 2, 3)) -> Cell:
 
 
 @pytest.mark.parametrize("member", [1, 2, 3, 4])
-def test_r1_a_read_is_served_at_any_member(member: int) -> None:
+def test_a_read_is_served_at_any_member(member: int) -> None:
     cell = Cell([1, 2, 3], learners=[4])
     cell.elect(1)
     cell.propose(1, b"a")
@@ -52,7 +52,7 @@ def test_r1_a_read_is_served_at_any_member(member: int) -> None:
 
 
 @pytest.mark.parametrize("member", [1, 2])
-def test_r2_b3_no_read_before_the_first_commit_of_the_term(member: int) -> None:
+def test_no_read_before_the_first_commit_of_the_term(member: int) -> None:
     cell = uncommitted_leader()
     cell.tick(1)
     cell.settle(lambda message: not isinstance(message, AppendRequest))
@@ -74,13 +74,15 @@ def is_confirmed_without_heartbeats(cell: Cell, member: int) -> bool:
     ("voters", "learners", "is_quorum"),
     [([1, 2], [], True), ([1, 2, 3], [], True), ([1], [2], True), ([1, 2, 3, 4], [], False), ([1, 3, 4], [2], False)],
 )
-def test_r4_who_asks_counts_for_its_own_read(voters: list[int], learners: list[int], is_quorum: bool) -> None:
+def test_a_follower_counts_towards_the_quorum_of_its_own_read(
+    voters: list[int], learners: list[int], is_quorum: bool
+) -> None:
     cell = Cell(voters, learners=learners)
     cell.elect(1)
     assert is_confirmed_without_heartbeats(cell, 2) == is_quorum
 
 
-def test_r4_who_asks_is_not_enough_once_there_are_more_voters() -> None:
+def test_the_reading_follower_is_no_quorum_once_there_are_more_voters() -> None:
     cell = Cell([1, 2, 3], learners=[4])
     cell.elect(1)
     cell.do(1, lambda node: node.propose_change(ConfChange(ChangeKind.SIMPLE, (Step(StepKind.ADD_VOTER, 4),))))
@@ -89,7 +91,7 @@ def test_r4_who_asks_is_not_enough_once_there_are_more_voters() -> None:
     assert not is_confirmed_without_heartbeats(cell, 2)
 
 
-def test_r7_who_missed_an_append_does_not_wait_for_a_tick_with_its_read() -> None:
+def test_the_read_of_a_follower_that_missed_an_append_does_not_wait_for_a_tick() -> None:
     cell = Cell()
     cell.elect(1)
     cell.do(1, lambda node: node.unreachable(2))
@@ -101,7 +103,7 @@ def test_r7_who_missed_an_append_does_not_wait_for_a_tick_with_its_read() -> Non
     assert (cell.members[2].commands, cell.members[2].reads) == ([b"a"], [7])
 
 
-def test_r5_a_request_that_comes_late_confirms_no_read_of_a_deposed_leader() -> None:
+def test_a_request_that_comes_late_confirms_no_read_of_a_deposed_leader() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 2, 7)
@@ -150,7 +152,7 @@ def test_only_a_leader_says_what_reads_have_to_see() -> None:
     assert refused.value.reason is Reason.NOT_LEADER
 
 
-def test_r6_a_single_voter_obeys_the_same_rule() -> None:
+def test_a_single_voter_serves_no_read_before_the_first_commit_of_its_term() -> None:
     cell = Cell([1])
     cell.members[1].syncs = False
     cell.do(1, lambda node: node.campaign())
@@ -167,7 +169,7 @@ def test_r6_a_single_voter_obeys_the_same_rule() -> None:
     assert cell.take() == []
 
 
-def test_r3_b4_an_answer_confirms_the_round_it_was_for_and_no_other() -> None:
+def test_an_answer_confirms_the_round_it_was_for_and_no_other() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 1, 5)
@@ -184,7 +186,7 @@ def test_r3_b4_an_answer_confirms_the_round_it_was_for_and_no_other() -> None:
     assert cell.members[1].reads == [5], "a late answer is no answer to the new round"
 
 
-def test_r3_a_callers_numbers_may_be_any() -> None:
+def test_a_caller_may_number_its_reads_in_any_way() -> None:
     cell = Cell()
     cell.elect(1)
     for context in (900, -3, 900):
@@ -193,14 +195,14 @@ def test_r3_a_callers_numbers_may_be_any() -> None:
     assert cell.members[1].reads == [900, -3, 900]
 
 
-def test_r3_an_answer_to_a_round_that_never_was_is_noticed() -> None:
+def test_an_answer_to_a_round_that_never_was_is_noticed() -> None:
     cell = Cell()
     cell.elect(1)
     with pytest.raises(InvariantBroken, match="confirmed round 9"):
         cell.step(HeartbeatResponse(2, 1, 1, 9))
 
 
-def test_r4_a_read_needs_a_quorum() -> None:
+def test_a_read_needs_a_quorum() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     cell.elect(1)
     read(cell, 1, 7)
@@ -210,7 +212,7 @@ def test_r4_a_read_needs_a_quorum() -> None:
     assert cell.members[1].reads == [7]
 
 
-def test_r4_learners_confirm_nothing() -> None:
+def test_learners_confirm_nothing() -> None:
     cell = Cell([1, 2], learners=[3, 4])
     cell.elect(1)
     read(cell, 1, 7)
@@ -218,7 +220,7 @@ def test_r4_learners_confirm_nothing() -> None:
     assert cell.members[1].reads == []
 
 
-def test_m2_r4_a_read_needs_both_halves() -> None:
+def test_a_read_needs_both_halves() -> None:
     cell = Cell([1, 2, 3, 4])
     cell.elect(1)
     steps = tuple(Step(StepKind.REMOVE, member) for member in (2, 3)) + (Step(StepKind.ADD_VOTER, 5),)
@@ -236,7 +238,7 @@ def test_m2_r4_a_read_needs_both_halves() -> None:
     assert cell.members[1].reads == [7]
 
 
-def test_r5_b5_a_deposed_leader_confirms_nothing_and_fails_its_reads() -> None:
+def test_a_deposed_leader_confirms_nothing_and_fails_its_reads() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 1, 7)
@@ -255,7 +257,7 @@ def test_r5_b5_a_deposed_leader_confirms_nothing_and_fails_its_reads() -> None:
     assert (cell.members[1].reads, cell.members[1].failed_reads) == ([], [7, 8])
 
 
-def test_r5_a_leader_in_a_minority_fails_its_reads_when_it_steps_down() -> None:
+def test_a_leader_in_a_minority_fails_its_reads_when_it_steps_down() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 1, 7)
@@ -263,7 +265,7 @@ def test_r5_a_leader_in_a_minority_fails_its_reads_when_it_steps_down() -> None:
     assert (cell.members[1].reads, cell.members[1].failed_reads) == ([], [7])
 
 
-def test_r5_a_followers_reads_fail_with_its_leader() -> None:
+def test_a_followers_reads_fail_with_its_leader() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 2, 7)
@@ -275,7 +277,7 @@ def test_r5_a_followers_reads_fail_with_its_leader() -> None:
     assert refused.value.reason is Reason.NO_LEADER
 
 
-def test_r5_a_learners_reads_fail_when_its_leader_is_silent() -> None:
+def test_a_learners_reads_fail_when_its_leader_is_silent() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
     read(cell, 3, 7)
@@ -285,7 +287,7 @@ def test_r5_a_learners_reads_fail_when_its_leader_is_silent() -> None:
     assert cell[3].leader == NOBODY
 
 
-def test_r5_who_does_not_lead_any_more_refuses_a_followers_read() -> None:
+def test_a_former_leader_refuses_a_followers_read() -> None:
     cell = Cell()
     cell.elect(1)
     cell.tick(1, 20)
@@ -296,7 +298,7 @@ def test_r5_who_does_not_lead_any_more_refuses_a_followers_read() -> None:
     assert cell.members[2].failed_reads == [7]
 
 
-def test_r7_a_read_waits_until_its_index_is_applied() -> None:
+def test_a_read_waits_until_its_index_is_applied() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[1].applies = False
@@ -310,7 +312,7 @@ def test_r7_a_read_waits_until_its_index_is_applied() -> None:
     assert cell.members[1].reads == [7]
 
 
-def test_r7_a_read_waits_for_a_snapshot_to_be_installed() -> None:
+def test_a_read_waits_for_a_snapshot_to_be_installed() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
     cell.propose(1, b"a")
@@ -329,7 +331,7 @@ def test_r7_a_read_waits_for_a_snapshot_to_be_installed() -> None:
     assert cell[3].applied_index == 2
 
 
-def test_r8_what_was_answered_is_forgotten() -> None:
+def test_an_answered_read_is_forgotten() -> None:
     cell = Cell()
     cell.elect(1)
     for context in range(50):
@@ -341,7 +343,7 @@ def test_r8_what_was_answered_is_forgotten() -> None:
     assert sorted(cell.members[1].reads + cell.members[2].reads + cell.members[3].reads) == list(range(50))
 
 
-def test_r9_a_round_covers_only_reads_that_came_before_its_heartbeats() -> None:
+def test_a_round_covers_only_reads_that_came_before_its_heartbeats() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 1, 7)
@@ -377,7 +379,7 @@ def test_a_followers_request_that_was_lost_is_made_again() -> None:
     assert cell.members[2].reads == [7, 8]
 
 
-def test_r3_a_late_answer_to_a_follower_serves_no_newer_request() -> None:
+def test_a_late_answer_to_a_follower_serves_no_newer_request() -> None:
     cell = Cell()
     cell.elect(1)
     read(cell, 2, 7)

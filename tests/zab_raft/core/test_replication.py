@@ -70,7 +70,7 @@ def test_a_member_that_does_not_lead_forwards_nothing() -> None:
         cell[1].propose([])
 
 
-def test_s3_l6_logs_of_any_shape_become_the_leaders() -> None:
+def test_logs_of_any_shape_become_the_leaders() -> None:
     """The logs of figure 7 of the paper."""
     shapes = {
         1: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6],
@@ -92,7 +92,7 @@ def test_s3_l6_logs_of_any_shape_become_the_leaders() -> None:
     assert [term for _, term, _ in logs[0]] == [*shapes[1], 8]
 
 
-def test_l6_one_probe_for_each_term_is_enough() -> None:
+def test_one_probe_for_each_term_is_enough() -> None:
     cell = Cell([1, 2, 3])
     with_log(cell, 1, [1] * 3 + [5] * 40, term=6)
     with_log(cell, 2, [1] * 3 + [2] * 20 + [3] * 20, term=6)
@@ -105,7 +105,7 @@ def test_l6_one_probe_for_each_term_is_enough() -> None:
     assert cell.members[2].log() == cell.members[1].log()
 
 
-def test_s8_b8_reordered_and_repeated_appends_take_nothing_away() -> None:
+def test_reordered_and_repeated_appends_take_nothing_away() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -117,7 +117,7 @@ def test_s8_b8_reordered_and_repeated_appends_take_nothing_away() -> None:
     assert [data for _, _, data in cell.members[2].log()] == [b"", b"a", b"b"]
 
 
-def test_d2_b24_entries_are_acknowledged_when_they_are_durable() -> None:
+def test_entries_are_acknowledged_when_they_are_durable() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[2].syncs = False
@@ -128,7 +128,7 @@ def test_d2_b24_entries_are_acknowledged_when_they_are_durable() -> None:
     assert cell.take(lambda message: message.sender == 2) == [AppendResponse(2, 1, 1, 2)]
 
 
-def test_d2_a_repeated_append_is_acknowledged_when_the_first_one_is_durable() -> None:
+def test_a_repeated_append_is_acknowledged_when_the_first_one_is_durable() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[2].syncs = False
@@ -139,7 +139,7 @@ def test_d2_a_repeated_append_is_acknowledged_when_the_first_one_is_durable() ->
     assert cell.take(lambda message: message.sender == 2) == []
 
 
-def test_d2_b27_a_single_voter_commits_when_it_is_durable() -> None:
+def test_a_single_voter_commits_when_it_is_durable() -> None:
     cell = Cell([1])
     cell.elect(1)
     cell.members[1].syncs = False
@@ -150,7 +150,7 @@ def test_d2_b27_a_single_voter_commits_when_it_is_durable() -> None:
     assert cell.members[1].commands == [b"a"]
 
 
-def test_l15_a_leader_with_a_slow_disk_does_not_hold_up_the_others() -> None:
+def test_a_leader_with_a_slow_disk_does_not_hold_up_the_others() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[1].syncs = False
@@ -173,7 +173,7 @@ def test_a_commit_that_the_leaders_own_disk_completes_is_told() -> None:
     assert cell[2].committed_index == 2
 
 
-def test_d9_what_is_committed_is_applied_only_when_it_is_durable_here() -> None:
+def test_what_is_committed_is_applied_only_when_it_is_durable_here() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[1].syncs = False
@@ -185,7 +185,7 @@ def test_d9_what_is_committed_is_applied_only_when_it_is_durable_here() -> None:
     assert cell.members[1].commands == [b"a"]
 
 
-def test_l16_a_follower_with_a_slow_disk_answers_heartbeats() -> None:
+def test_a_follower_with_a_slow_disk_answers_heartbeats() -> None:
     cell = Cell()
     cell.elect(1)
     cell.members[2].syncs = False
@@ -196,7 +196,7 @@ def test_l16_a_follower_with_a_slow_disk_answers_heartbeats() -> None:
     assert HeartbeatResponse(2, 1, 1, 0) in cell.take()
 
 
-def test_s6_b1_entries_of_older_terms_are_not_committed_by_counting() -> None:
+def test_entries_of_older_terms_are_not_committed_by_counting() -> None:
     """Figure 8 of the paper."""
     cell = Cell()
     with_log(cell, 1, [1, 2], term=2)
@@ -212,7 +212,7 @@ def test_s6_b1_entries_of_older_terms_are_not_committed_by_counting() -> None:
     assert cell[1].committed_index == 3
 
 
-def test_l9_entries_of_several_older_terms_are_committed_along() -> None:
+def test_entries_of_several_older_terms_are_committed_along() -> None:
     cell = Cell()
     for member in (1, 2, 3):
         with_log(cell, member, [1, 2, 2, 3, 5], term=5)
@@ -220,7 +220,7 @@ def test_l9_entries_of_several_older_terms_are_committed_along() -> None:
     assert [cell[member].committed_index for member in (1, 2, 3)] == [6, 6, 6]
 
 
-def test_s9_b9_an_acknowledgement_of_an_older_term_does_not_count() -> None:
+def test_an_acknowledgement_of_an_older_term_does_not_count() -> None:
     """The one that made another implementation lose what it had acknowledged."""
     cell = Cell()
     with_log(cell, 1, [1, 1, 1], term=4)
@@ -235,7 +235,7 @@ def test_s9_b9_an_acknowledgement_of_an_older_term_does_not_count() -> None:
     assert cell[1].progress[2].match_index == 0
 
 
-def test_s9_a_response_of_a_stranger_is_nothing() -> None:
+def test_a_response_of_a_stranger_is_ignored() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -252,7 +252,7 @@ def test_an_acknowledgement_of_what_was_never_sent_is_noticed() -> None:
         cell.step(AppendResponse(2, 1, 1, 99))
 
 
-def test_s7_b12_a_late_acknowledgement_takes_nothing_back() -> None:
+def test_a_late_acknowledgement_takes_nothing_back() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a", b"b")
@@ -263,7 +263,7 @@ def test_s7_b12_a_late_acknowledgement_takes_nothing_back() -> None:
     assert cell[1].progress[2].mode is Mode.REPLICATE
 
 
-def test_s12_a_heartbeat_tells_no_more_than_the_member_has() -> None:
+def test_a_heartbeat_tells_no_more_than_the_member_has() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -274,7 +274,7 @@ def test_s12_a_heartbeat_tells_no_more_than_the_member_has() -> None:
     assert (cell[1].committed_index, commits) == (2, {2: 2, 3: 1})
 
 
-def test_s12_a_lagging_member_is_told_of_the_commit_when_it_answers_a_heartbeat() -> None:
+def test_a_lagging_member_is_told_of_the_commit_when_it_answers_a_heartbeat() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -289,14 +289,14 @@ def test_s12_a_lagging_member_is_told_of_the_commit_when_it_answers_a_heartbeat(
     assert any(isinstance(message, AppendRequest) and message.commit == 2 for message in cell.take())
 
 
-def test_s12_a_follower_commits_no_further_than_what_it_was_shown() -> None:
+def test_a_follower_commits_no_further_than_what_it_was_shown() -> None:
     cell = Cell()
     with_log(cell, 2, [1, 1, 1], term=1)
     cell.step(AppendRequest(1, 2, 2, 1, 1, (), 3))
     assert cell[2].committed_index == 1
 
 
-def test_b33_a_member_that_lost_what_it_acknowledged_stops_for_good() -> None:
+def test_a_member_that_lost_what_it_acknowledged_stops_for_good() -> None:
     cell = Cell()
     with pytest.raises(LostTail, match="has to join under a new id"):
         cell.step(Heartbeat(1, 2, 1, 5, 0))
@@ -306,7 +306,7 @@ def test_b33_a_member_that_lost_what_it_acknowledged_stops_for_good() -> None:
         cell[2].ready()
 
 
-def test_l7_a_lost_window_is_found_by_the_next_heartbeat() -> None:
+def test_a_lost_window_is_found_by_the_next_heartbeat() -> None:
     cell = Cell(options=Options(window_messages=2))
     cell.elect(1)
     for name in (b"a", b"b", b"c"):
@@ -320,7 +320,7 @@ def test_l7_a_lost_window_is_found_by_the_next_heartbeat() -> None:
     assert cell.members[3].commands == [b"a", b"b", b"c"]
 
 
-def test_l7_many_heartbeats_answered_at_once_bring_one_append() -> None:
+def test_many_heartbeats_answered_at_once_bring_one_append() -> None:
     cell = Cell()
     cell.elect(1)
     cell.do(1, lambda node: node.unreachable(3))
@@ -336,7 +336,7 @@ def test_l7_many_heartbeats_answered_at_once_bring_one_append() -> None:
     assert len(appends(cell.take())) == 1
 
 
-def test_l7_a_full_window_stops_appends() -> None:
+def test_a_full_window_stops_appends() -> None:
     cell = Cell(options=Options(window_messages=2))
     cell.elect(1)
     cell.take()
@@ -347,7 +347,7 @@ def test_l7_a_full_window_stops_appends() -> None:
     assert cell.members[3].commands == [b"a", b"b", b"c", b"d"]
 
 
-def test_l7_a_window_is_limited_by_bytes() -> None:
+def test_a_window_is_limited_by_bytes() -> None:
     cell = Cell(options=Options(window_bytes=250, message_bytes=150))
     cell.elect(1)
     cell.propose(1, *[BIG] * 5)
@@ -355,7 +355,7 @@ def test_l7_a_window_is_limited_by_bytes() -> None:
     assert [len(message.entries) for message in sent] == [1, 1]
 
 
-def test_l7_an_unreachable_member_is_probed() -> None:
+def test_an_unreachable_member_is_probed() -> None:
     cell = Cell()
     cell.elect(1)
     cell.do(1, lambda node: node.unreachable(3))
@@ -369,7 +369,7 @@ def test_l7_an_unreachable_member_is_probed() -> None:
     cell.do(2, lambda node: node.unreachable(3))  # a follower has nobody to probe
 
 
-def test_s2_a_leader_keeps_its_entries_whatever_comes() -> None:
+def test_a_leader_keeps_its_entries_whatever_comes() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -378,7 +378,7 @@ def test_s2_a_leader_keeps_its_entries_whatever_comes() -> None:
     assert [data for _, _, data in cell.members[1].log()] == [b"", b"a"]
 
 
-def test_l13_too_much_that_is_not_committed_is_refused_until_it_is() -> None:
+def test_proposals_are_refused_while_too_much_is_uncommitted() -> None:
     cell = Cell(options=Options(tail_bytes=150))
     cell.elect(1)
     cell.propose(1, BIG)
@@ -390,14 +390,14 @@ def test_l13_too_much_that_is_not_committed_is_refused_until_it_is() -> None:
     cell.propose(1, b"a")
 
 
-def test_l13_a_new_leaders_first_entry_is_never_refused() -> None:
+def test_a_new_leaders_first_entry_is_never_refused() -> None:
     cell = Cell([1], options=Options(tail_bytes=1))
     cell.elect(1)
     cell.propose(1, BIG)
     assert cell[1].committed_index == 2
 
 
-def test_l14_applying_slowly_pauses_what_is_handed_out() -> None:
+def test_applying_slowly_pauses_what_is_handed_out() -> None:
     cell = Cell([1], options=Options(applying_bytes=200))
     cell.elect(1)
     member = cell.members[1]
@@ -411,7 +411,7 @@ def test_l14_applying_slowly_pauses_what_is_handed_out() -> None:
     assert len(member.commands) == 5
 
 
-def test_s5_d20_a_restart_applies_again_from_the_checkpoint() -> None:
+def test_a_restart_applies_again_from_the_checkpoint() -> None:
     cell = Cell([1])
     cell.elect(1)
     cell.propose(1, b"a", b"b")
@@ -424,7 +424,7 @@ def test_s5_d20_a_restart_applies_again_from_the_checkpoint() -> None:
     assert cell.members[1].commands == [b"c", b"d", b"e"]
 
 
-def test_s14_the_same_calls_give_the_same_messages() -> None:
+def test_the_same_calls_give_the_same_messages() -> None:
     def run() -> list[str]:
         cell = Cell()
         cell.elect(1)

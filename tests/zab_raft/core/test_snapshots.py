@@ -47,7 +47,7 @@ def snapshots(messages: list[Message]) -> list[InstallSnapshot]:
     return [message for message in messages if isinstance(message, InstallSnapshot)]
 
 
-def test_l8_a_member_that_lags_far_gets_a_snapshot_and_then_the_rest() -> None:
+def test_a_member_that_lags_far_gets_a_snapshot_and_then_the_rest() -> None:
     cell = lagging()
     cell.settle()
     assert cell[1].progress[3].mode is Mode.REPLICATE
@@ -56,7 +56,7 @@ def test_l8_a_member_that_lags_far_gets_a_snapshot_and_then_the_rest() -> None:
     assert cell.members[3].snapshot == Snapshot(4, 1, THREE)
 
 
-def test_l8_nothing_else_is_sent_while_it_is_under_way() -> None:
+def test_no_entries_are_sent_during_a_snapshot() -> None:
     cell = lagging()
     held = cell.take()
     cell.propose(1, b"e")
@@ -68,7 +68,7 @@ def test_l8_nothing_else_is_sent_while_it_is_under_way() -> None:
 
 
 @pytest.mark.parametrize("delivered", [True, False])
-def test_l8_a_report_leads_back_to_replication(delivered: bool) -> None:
+def test_a_snapshot_report_resumes_replication(delivered: bool) -> None:
     cell = lagging()
     held = cell.take()
     if delivered:
@@ -82,7 +82,7 @@ def test_l8_a_report_leads_back_to_replication(delivered: bool) -> None:
     assert cell[3].applied_index == 5
 
 
-def test_l8_a_report_about_no_snapshot_is_nothing() -> None:
+def test_a_snapshot_report_without_a_pending_snapshot_is_ignored() -> None:
     cell = Cell()
     cell.elect(1)
     for member in (2, 9):
@@ -93,7 +93,7 @@ def test_l8_a_report_about_no_snapshot_is_nothing() -> None:
     assert cell[1].progress[2].mode is Mode.REPLICATE
 
 
-def test_l8_a_snapshot_without_a_report_has_a_deadline() -> None:
+def test_a_snapshot_without_a_report_has_a_deadline() -> None:
     cell = lagging(Options(snapshot_ticks=20))
     cell.take()
     for _ in range(22):
@@ -102,7 +102,7 @@ def test_l8_a_snapshot_without_a_report_has_a_deadline() -> None:
     assert cell[3].applied_index == 5
 
 
-def test_l8_b31_progress_gives_a_snapshot_its_time_and_the_leader_its_quorum() -> None:
+def test_progress_gives_a_snapshot_its_time_and_the_leader_its_quorum() -> None:
     cell = lagging(Options(snapshot_ticks=20))
     cell.take()
     for _ in range(60):
@@ -114,7 +114,7 @@ def test_l8_b31_progress_gives_a_snapshot_its_time_and_the_leader_its_quorum() -
 
 
 @pytest.mark.parametrize(("silent", "leads"), [({2}, False), (set(), True)], ids=["needed", "not needed"])
-def test_l8_a_leader_whose_snapshots_fail_steps_down_if_its_quorum_needs_the_receiver(silent, leads):
+def test_a_leader_whose_snapshots_fail_steps_down_if_its_quorum_needs_the_receiver(silent, leads):
     cell = lagging()
     for _ in range(3 * Options().election_ticks):
         cell.take()
@@ -124,7 +124,7 @@ def test_l8_a_leader_whose_snapshots_fail_steps_down_if_its_quorum_needs_the_rec
     assert (cell[1].role is Role.LEADER and cell[1].term == 1) is leads
 
 
-def test_l8_a_leader_stays_when_a_needed_snapshot_arrives_at_the_second_attempt():
+def test_a_leader_stays_when_a_needed_snapshot_arrives_at_the_second_attempt():
     cell = lagging()
     cell.take()
     cell.do(1, lambda node: node.snapshot_finished(3, False))
@@ -134,7 +134,7 @@ def test_l8_a_leader_stays_when_a_needed_snapshot_arrives_at_the_second_attempt(
     assert (cell[1].role, cell[1].term, cell[3].applied_index) == (Role.LEADER, 1, 5)
 
 
-def test_l8_b18_whatever_connects_the_logs_ends_the_snapshot() -> None:
+def test_whatever_connects_the_logs_ends_the_snapshot() -> None:
     """The member got a newer snapshot than the one that is waited for, or an older one that is enough."""
     for index in (4, 5):
         cell = lagging()
@@ -146,7 +146,7 @@ def test_l8_b18_whatever_connects_the_logs_ends_the_snapshot() -> None:
         assert cell[3].applied_index == 5
 
 
-def test_l8_b18_an_acknowledgement_behind_the_pending_index_is_enough() -> None:
+def test_an_acknowledgement_behind_the_pending_index_ends_the_snapshot() -> None:
     cell = lagging()
     cell.take()
     cell[1].progress[3].pending_snapshot = 5
@@ -154,7 +154,7 @@ def test_l8_b18_an_acknowledgement_behind_the_pending_index_is_enough() -> None:
     assert cell[1].progress[3].mode is Mode.REPLICATE
 
 
-def test_l8_an_acknowledgement_too_far_behind_is_not() -> None:
+def test_an_acknowledgement_too_far_behind_does_not_end_the_snapshot() -> None:
     cell = lagging()
     cell.take()
     cell.step(AppendResponse(3, 1, 1, 2))
@@ -174,7 +174,7 @@ def test_a_member_that_was_silent_gets_no_snapshot() -> None:
 
 
 @pytest.mark.parametrize(("next_index", "kind"), [(5, AppendRequest), (4, InstallSnapshot)])
-def test_b15_an_append_reaches_back_to_the_snapshot_and_no_further(next_index: int, kind: type[Message]) -> None:
+def test_an_append_reaches_back_to_the_snapshot_and_no_further(next_index: int, kind: type[Message]) -> None:
     cell = lagging()
     cell.take()
     progress = cell[1].progress[3]
@@ -187,7 +187,7 @@ def test_b15_an_append_reaches_back_to_the_snapshot_and_no_further(next_index: i
         assert (sent[0].previous_index, sent[0].previous_term) == (4, 1)
 
 
-def test_b16_a_snapshot_changes_neither_term_nor_vote() -> None:
+def test_a_snapshot_changes_neither_term_nor_vote() -> None:
     cell = Cell()
     cell.add(3, THREE, hard_state=HardState(7, 2, 0))
     cell.step(InstallSnapshot(1, 3, 7, Snapshot(9, 3, THREE)))
@@ -195,7 +195,7 @@ def test_b16_a_snapshot_changes_neither_term_nor_vote() -> None:
     assert (cell[3].term, cell[3].raft.vote) == (7, 2)
 
 
-def test_s8_a_snapshot_that_matches_keeps_what_is_behind_it() -> None:
+def test_a_snapshot_that_matches_keeps_what_is_behind_it() -> None:
     cell = Cell()
     entries = [Entry(index, 1, EntryKind.COMMAND, b"") for index in (1, 2, 3, 4)]
     cell.add(3, THREE, entries, HardState(1, 0, 1))
@@ -205,7 +205,7 @@ def test_s8_a_snapshot_that_matches_keeps_what_is_behind_it() -> None:
     assert cell.take() == [AppendResponse(3, 1, 1, 3)]
 
 
-def test_s8_a_snapshot_that_does_not_match_replaces_the_log() -> None:
+def test_a_snapshot_that_does_not_match_replaces_the_log() -> None:
     cell = Cell()
     entries = [Entry(index, 1, EntryKind.COMMAND, b"") for index in (1, 2, 3, 4)]
     cell.add(3, THREE, entries, HardState(1, 0, 1))
@@ -224,13 +224,13 @@ def test_a_snapshot_behind_the_commit_is_passed_over() -> None:
     assert (cell.members[3].snapshot.index, cell[3].applied_index) == (2, 2)
 
 
-def test_m12_a_snapshot_without_the_receiver_is_refused() -> None:
+def test_a_snapshot_without_the_receiver_is_refused() -> None:
     cell = Cell()
     cell.step(InstallSnapshot(1, 3, 1, Snapshot(5, 1, Configuration.of([1, 2]))))
     assert (cell[3].last_index, cell[3].configuration) == (0, THREE)
 
 
-def test_m12_a_joint_snapshot_restores_all_of_the_configuration() -> None:
+def test_a_joint_snapshot_restores_all_of_the_configuration() -> None:
     joint = Configuration(
         voters=frozenset({1, 4}),
         outgoing=frozenset({1, 2, 3}),
@@ -245,7 +245,7 @@ def test_m12_a_joint_snapshot_restores_all_of_the_configuration() -> None:
     assert cell[3].configuration == joint
 
 
-def test_m12_a_checkpoint_has_the_configuration_that_is_applied() -> None:
+def test_a_checkpoint_has_the_configuration_that_is_applied() -> None:
     cell = Cell([1])
     cell.elect(1)
     cell.members[1].applies = False
@@ -256,7 +256,7 @@ def test_m12_a_checkpoint_has_the_configuration_that_is_applied() -> None:
     assert cell[1].snapshot() == Snapshot(2, 1, Configuration.of([1], [2]))
 
 
-def test_m5_no_campaign_while_a_snapshot_is_installed() -> None:
+def test_no_campaign_while_a_snapshot_is_installed() -> None:
     cell = lagging()
     cell.members[3].syncs = False
     cell.deliver()
@@ -269,7 +269,7 @@ def test_m5_no_campaign_while_a_snapshot_is_installed() -> None:
     assert cell[3].role is Role.PRE_CANDIDATE
 
 
-def test_d5_the_commit_stored_with_a_snapshot_does_not_pass_it() -> None:
+def test_the_commit_stored_with_a_snapshot_does_not_pass_it() -> None:
     cell = lagging()
     cell.members[3].syncs = False
     install = cell.take()[0]

@@ -13,7 +13,7 @@ from znoded.zab_raft.core.options import Options
 ELECTION_TICKS = Options().election_ticks
 
 
-def test_t2_a_leader_that_was_paused_serves_no_read_and_commits_nothing() -> None:
+def test_a_leader_that_was_paused_serves_no_read_and_commits_nothing() -> None:
     cell = Cell()
     cell.members[3].random_number = ELECTION_TICKS // 2
     cell.elect(1)
@@ -35,7 +35,7 @@ def test_t2_a_leader_that_was_paused_serves_no_read_and_commits_nothing() -> Non
 
 
 @pytest.mark.parametrize("rates", list(product((1, 3), repeat=3)))
-def test_t3_ticks_three_times_as_fast_as_those_of_others_depose_nobody(rates: tuple[int, ...]) -> None:
+def test_ticks_three_times_as_fast_as_those_of_others_depose_nobody(rates: tuple[int, ...]) -> None:
     cell = Cell()
     term = cell.elect(1).term
     for _ in range(10 * ELECTION_TICKS):

@@ -21,7 +21,7 @@ def refusal(cell: Cell, target: int) -> Reason:
     return refused.value.reason
 
 
-def test_l10_a_member_that_has_everything_leads_at_once() -> None:
+def test_a_member_that_has_everything_leads_at_once() -> None:
     cell = Cell()
     cell.elect(1)
     transfer(cell, 3)
@@ -31,7 +31,7 @@ def test_l10_a_member_that_has_everything_leads_at_once() -> None:
     assert not any("pre_vote" in note for note in cell.notes if "VoteRequest" in note and note.startswith("3->"))
 
 
-def test_l10_a_member_that_lags_is_brought_up_to_date_first() -> None:
+def test_a_member_that_lags_is_brought_up_to_date_first() -> None:
     cell = Cell()
     cell.elect(1)
     cell.propose(1, b"a")
@@ -44,7 +44,7 @@ def test_l10_a_member_that_lags_is_brought_up_to_date_first() -> None:
     assert cell[3].role is Role.LEADER
 
 
-def test_l10_proposals_are_refused_while_it_lasts() -> None:
+def test_proposals_are_refused_during_a_transfer() -> None:
     cell = Cell()
     cell.elect(1)
     transfer(cell, 3)
@@ -56,7 +56,7 @@ def test_l10_proposals_are_refused_while_it_lasts() -> None:
     assert refused.value.reason is Reason.TRANSFERRING
 
 
-def test_l10_it_is_given_up_after_an_election_timeout() -> None:
+def test_a_transfer_is_given_up_after_an_election_timeout() -> None:
     cell = Cell()
     cell.elect(1)
     transfer(cell, 3)
@@ -68,7 +68,7 @@ def test_l10_it_is_given_up_after_an_election_timeout() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_l10_the_last_target_counts() -> None:
+def test_a_later_transfer_replaces_the_target() -> None:
     cell = Cell()
     cell.elect(1)
     transfer(cell, 3)
@@ -79,7 +79,7 @@ def test_l10_the_last_target_counts() -> None:
     assert cell[2].role is Role.LEADER
 
 
-def test_l10_to_itself_to_a_learner_or_to_a_stranger_is_refused() -> None:
+def test_a_transfer_to_the_leader_a_learner_or_a_stranger_is_refused() -> None:
     cell = Cell([1, 2], learners=[3])
     cell.elect(1)
     for target in (1, 3, 9):
@@ -87,7 +87,7 @@ def test_l10_to_itself_to_a_learner_or_to_a_stranger_is_refused() -> None:
     cell.propose(1, b"a")
 
 
-def test_l10_a_target_that_is_removed_ends_it() -> None:
+def test_removing_the_target_ends_the_transfer() -> None:
     cell = Cell()
     cell.elect(1)
     cell.do(1, lambda node: node.propose_change(ConfChange.of(Step(StepKind.REMOVE, 3))))
@@ -97,7 +97,7 @@ def test_l10_a_target_that_is_removed_ends_it() -> None:
     assert cell[1].role is Role.LEADER
 
 
-def test_l10_the_targets_request_is_answered_though_the_leader_is_heard() -> None:
+def test_the_targets_request_is_answered_though_the_leader_is_heard() -> None:
     cell = Cell()
     cell.elect(1)
     transfer(cell, 3)

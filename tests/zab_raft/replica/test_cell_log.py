@@ -34,7 +34,7 @@ def test_entries_of_all_kinds_and_terms_come_back(tmp_path: Path) -> None:
     assert (recovery.last_index, recovery.last_term) == (3, 3)
 
 
-def test_d3_hard_state_alone_is_a_record(tmp_path: Path) -> None:
+def test_hard_state_alone_is_a_record(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1), term=1))
     write(log, ready((), term=5, vote=3, log_end=2))
@@ -42,7 +42,7 @@ def test_d3_hard_state_alone_is_a_record(tmp_path: Path) -> None:
     assert len(read(tmp_path).entries) == 2
 
 
-def test_d6_later_record_replaces_the_end(tmp_path: Path) -> None:
+def test_later_record_replaces_the_end(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1, 1, 1), term=1))
     write(log, ready(entries(2, 2), term=2, commit=1))
@@ -50,7 +50,7 @@ def test_d6_later_record_replaces_the_end(tmp_path: Path) -> None:
     assert read(tmp_path).entries == [*entries(1, 1), *entries(2, 2, 2)]
 
 
-def test_d6_replacement_may_begin_a_segment(tmp_path: Path) -> None:
+def test_replacement_may_begin_a_segment(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, *[1] * 30, size_bytes=12), term=1))
     write(log, ready(entries(9, *[2] * 30, size_bytes=12), term=2, commit=8))
@@ -60,7 +60,7 @@ def test_d6_replacement_may_begin_a_segment(tmp_path: Path) -> None:
     assert read(tmp_path).entries == recovery.entries
 
 
-def test_d6_replacement_of_what_a_forgotten_segment_ended_with_is_no_damage(tmp_path: Path) -> None:
+def test_replacement_of_what_a_forgotten_segment_ended_with_is_no_damage(tmp_path: Path) -> None:
     """It begins before the segment that it is in, whose head was written when the replaced entries were there."""
     log = begin(tmp_path)
     write(log, ready(entries(1, *[1] * 30, size_bytes=12), term=1))
@@ -103,7 +103,7 @@ def test_joined_readies_are_what_the_last_of_them_leaves(tmp_path: Path) -> None
     assert recovery.hard_state == (3, 1, 0)
 
 
-def test_d4_cut_at_every_byte_leaves_a_record_whole_or_not_at_all(tmp_path: Path) -> None:
+def test_cut_at_every_byte_leaves_a_record_whole_or_not_at_all(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1, 1), term=1))
     before = read(tmp_path)
@@ -122,7 +122,7 @@ def test_d4_cut_at_every_byte_leaves_a_record_whole_or_not_at_all(tmp_path: Path
             assert after.entries == [*entries(1, 1), *entries(2, 2, 2)]
 
 
-def test_d4_head_of_a_segment_does_not_tell_the_hard_state_of_a_record_that_is_not_there(tmp_path: Path) -> None:
+def test_head_of_a_segment_does_not_tell_the_hard_state_of_a_record_that_is_not_there(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, *[1] * 30, size_bytes=12), term=1))
     write(log, ready(entries(31, *[2] * 30, size_bytes=12), term=2, commit=55))
@@ -175,9 +175,7 @@ def test_log_that_begins_anew_still_has_the_segment_that_was_kept_to_be_used_aga
         (9, 3, 0),  # it is beyond the end
     ],
 )
-def test_d10_log_that_does_not_lead_to_the_checkpoint_is_dropped(
-    tmp_path: Path, index: int, term: int, kept: int
-) -> None:
+def test_log_that_does_not_lead_to_the_checkpoint_is_dropped(tmp_path: Path, index: int, term: int, kept: int) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1, 1, 1), term=1, vote=3))
     recovery = read(tmp_path, index, term)
@@ -190,7 +188,7 @@ def test_d10_log_that_does_not_lead_to_the_checkpoint_is_dropped(
     assert stored.term(index) == term
 
 
-def test_d11_first_entry_that_is_kept_tells_the_term_in_front_of_the_others(tmp_path: Path) -> None:
+def test_first_entry_that_is_kept_tells_the_term_in_front_of_the_others(tmp_path: Path) -> None:
     log = begin(tmp_path)
     write(log, ready(entries(1, 1, 1, 2, 2), term=2))
     stored = read(tmp_path, 3, 2).stored(ALONE)

@@ -59,7 +59,7 @@ def test_commands_of_one_turn_are_one_record_and_one_append(quick_path: Path) ->
     assert len(cell[1].log_thread.waiting) == 1
 
 
-def test_x1_writes_at_a_follower_are_forwarded_in_order(quick_path: Path) -> None:
+def test_writes_at_a_follower_are_forwarded_in_order(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     first, second = cell.propose(2, 20), cell.propose(3, 20)
     cell.run_until(lambda: set(first + second) <= set(cell[1].journal.effects))
@@ -68,7 +68,7 @@ def test_x1_writes_at_a_follower_are_forwarded_in_order(quick_path: Path) -> Non
     assert [each.replica.outstanding for each in cell.running] == [0, 0, 0]
 
 
-def test_x5_places_without_a_command_take_an_index_and_reach_nobody(quick_path: Path) -> None:
+def test_places_without_a_command_take_an_index_and_reach_nobody(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1)
     assert [index for index, _command in cell[1].journal.applied] == [2, 3]
@@ -81,7 +81,7 @@ def test_x5_places_without_a_command_take_an_index_and_reach_nobody(quick_path: 
 # ---- when the leader changes
 
 
-def test_x2_what_a_follower_forwarded_to_a_leader_that_died_is_applied_once(quick_path: Path) -> None:
+def test_what_a_follower_forwarded_to_a_leader_that_died_is_applied_once(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     early = cell.propose(2, 10)
     cell.run(0.0015)  # they are with the leader, perhaps in its log
@@ -94,7 +94,7 @@ def test_x2_what_a_follower_forwarded_to_a_leader_that_died_is_applied_once(quic
     assert cell[2].replica.outstanding == cell[3].replica.outstanding == 0
 
 
-def test_x2_what_the_old_leader_committed_unseen_is_forwarded_again_and_refused(quick_path: Path) -> None:
+def test_what_the_old_leader_committed_unseen_is_forwarded_again_and_refused(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     written = cell.propose(2, 5)
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
@@ -107,7 +107,7 @@ def test_x2_what_the_old_leader_committed_unseen_is_forwarded_again_and_refused(
     cell.check()
 
 
-def test_x2_proposals_of_a_leader_that_was_cut_off_go_to_the_next_one(quick_path: Path) -> None:
+def test_proposals_of_a_leader_that_was_cut_off_go_to_the_next_one(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.network.cut(1)
     lost = cell.propose(1, 10)
@@ -176,7 +176,7 @@ def test_member_that_lacks_entries_leaves_the_election_to_the_next_in_rank(quick
     cell.check()
 
 
-def test_l3_silent_loss_of_the_leader_is_found_by_its_silence(quick_path: Path) -> None:
+def test_silent_loss_of_the_leader_is_found_by_its_silence(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.network.cut(1)
     cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads, seconds=3)
@@ -199,7 +199,7 @@ def test_lost_quorum_lets_proposals_wait(quick_path: Path) -> None:
     cell.check()
 
 
-def test_t1_missed_ticks_are_not_made_up_for(quick_path: Path) -> None:
+def test_missed_ticks_are_not_made_up_for(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.sent.clear()
@@ -245,7 +245,7 @@ def test_what_is_told_to_the_leader_arrives_there_alone(quick_path: Path) -> Non
 
 
 @pytest.mark.parametrize("number", [1, 2])
-def test_r1_read_is_confirmed_behind_all_that_was_committed_before(quick_path: Path, number: int) -> None:
+def test_read_is_confirmed_behind_all_that_was_committed_before(quick_path: Path, number: int) -> None:
     cell = Cell(quick_path).start()
     written = cell.write(3, 3)
     answers = reads_at(cell[number], 5)
@@ -254,7 +254,7 @@ def test_r1_read_is_confirmed_behind_all_that_was_committed_before(quick_path: P
     assert set(written) <= set(cell[number].journal.effects)
 
 
-def test_r1_read_at_a_member_that_lags_waits_until_it_has_applied(quick_path: Path) -> None:
+def test_read_at_a_member_that_lags_waits_until_it_has_applied(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell[2].log_thread.held = True
@@ -282,7 +282,7 @@ def test_a_read_sees_what_was_proposed_ahead_of_it(quick_path: Path, number: int
     assert cell[1].replica.outstanding == 0
 
 
-def test_x2_what_was_proposed_ahead_of_reads_goes_to_the_next_leader_too(quick_path: Path) -> None:
+def test_what_was_proposed_ahead_of_reads_goes_to_the_next_leader_too(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.cut(1)
@@ -302,7 +302,7 @@ def test_only_a_leader_proposes_ahead_of_reads(quick_path: Path) -> None:
     assert cell[2].replica.outstanding == 0
 
 
-def test_r5_read_at_a_leader_that_was_cut_off_is_not_confirmed(quick_path: Path) -> None:
+def test_read_at_a_leader_that_was_cut_off_is_not_confirmed(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.network.cut(1)
     answers = reads_at(cell[1])

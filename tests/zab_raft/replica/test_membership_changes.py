@@ -51,7 +51,7 @@ def test_change_that_a_follower_asks_for_is_in_order_with_its_writes(quick_path:
     cell.check()
 
 
-def test_m7_leader_that_is_removed_steps_down_and_the_others_go_on(quick_path: Path) -> None:
+def test_leader_that_is_removed_steps_down_and_the_others_go_on(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     change(cell, 2, "2", "3")
     cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads)
@@ -61,7 +61,7 @@ def test_m7_leader_that_is_removed_steps_down_and_the_others_go_on(quick_path: P
     assert voters(cell, 2) == {2, 3}
 
 
-def test_m14_member_that_comes_back_has_a_new_raft_id(quick_path: Path) -> None:
+def test_member_that_comes_back_has_a_new_raft_id(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     change(cell, 1, "1", "2")
     cell[3].kill()
@@ -86,7 +86,7 @@ def test_several_members_are_replaced_through_a_joint_configuration(quick_path: 
     cell.check()
 
 
-def test_m3_second_change_is_not_planned_before_the_first_is_made(quick_path: Path) -> None:
+def test_second_change_is_not_planned_before_the_first_is_made(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell[2].log_thread.held = cell[3].log_thread.held = True
@@ -141,7 +141,7 @@ def test_joining_member_survives_a_restart_before_its_first_snapshot(quick_path:
     cell.check()
 
 
-def test_m12_restart_in_the_middle_of_a_joint_change_finishes_it(quick_path: Path) -> None:
+def test_restart_in_the_middle_of_a_joint_change_finishes_it(quick_path: Path) -> None:
     cell = Cell(quick_path, members=5).start()
     cell.settle()
     asked = change_command(1, cell.next_sequence(1), "1", "2", "3")
@@ -234,7 +234,7 @@ def test_the_only_voter_may_move(quick_path: Path) -> None:
 
 
 @pytest.mark.parametrize("members", [("2", "3"), ("1L", "2", "3")])
-def test_m7_nobody_waits_for_a_leader_that_was_voted_out(quick_path: Path, members: tuple[str, ...]) -> None:
+def test_nobody_waits_for_a_leader_that_was_voted_out(quick_path: Path, members: tuple[str, ...]) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     change(cell, 2, *members)

@@ -39,7 +39,7 @@ def test_file_is_no_directory(tmp_path: Path) -> None:
             DataDirectory(str(path), member=1)
 
 
-def test_d19_directory_in_use_is_refused_with_the_pid_of_its_user(tmp_path: Path) -> None:
+def test_directory_in_use_is_refused_with_the_pid_of_its_user(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path), member=1)
     with pytest.raises(DirectoryError, match=rf"lock is locked by another process \(pid {os.getpid()}\)"):
         DataDirectory(str(tmp_path), member=1)
@@ -63,7 +63,7 @@ def test_refused_directory_is_not_left_locked(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("offset", range(24, 107, 3))
-def test_b7_flipped_bit_in_the_meta_file_is_refused(tmp_path: Path, offset: int) -> None:
+def test_flipped_bit_in_the_meta_file_is_refused(tmp_path: Path, offset: int) -> None:
     DataDirectory(str(tmp_path), member=1).close()
     path = tmp_path / "meta"
     content = bytearray(path.read_bytes())
@@ -74,7 +74,7 @@ def test_b7_flipped_bit_in_the_meta_file_is_refused(tmp_path: Path, offset: int)
 
 
 @pytest.mark.parametrize("kept", [0, 1, 21, 22, 30, 60, 90, 107])
-def test_b7_shortened_meta_file_is_refused(tmp_path: Path, kept: int) -> None:
+def test_shortened_meta_file_is_refused(tmp_path: Path, kept: int) -> None:
     DataDirectory(str(tmp_path), member=1).close()
     path = tmp_path / "meta"
     path.write_bytes(path.read_bytes()[:kept])
@@ -98,7 +98,7 @@ def test_directory_of_a_later_format_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("folder", ["log", "state"])
-def test_b7_content_without_a_meta_file_is_refused(tmp_path: Path, folder: str) -> None:
+def test_content_without_a_meta_file_is_refused(tmp_path: Path, folder: str) -> None:
     (tmp_path / folder).mkdir()
     (tmp_path / folder / "file").touch()
     with pytest.raises(DirectoryError, match=f"meta is missing, but {tmp_path / folder} is not empty"):

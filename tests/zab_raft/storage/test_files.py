@@ -64,7 +64,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     return calls
 
 
-def test_d17_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[tuple[str, str]]) -> None:
+def test_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: list[tuple[str, str]]) -> None:
     Files().replace(str(tmp_path / "file"), b"content")
     assert asked == [("write", "file.new"), ("fdatasync", "file.new"), ("rename", "file"), ("fsync", tmp_path.name)]
 
@@ -76,7 +76,7 @@ def test_d17_replace_syncs_the_content_before_its_name(tmp_path: Path, asked: li
         (b"cut short", [("synced write", "file"), ("write", "file"), ("fdatasync", "file")]),
     ],
 )
-def test_d2_synced_write_has_all_of_it_synced(
+def test_synced_write_has_all_of_it_synced(
     tmp_path: Path, asked: list[tuple[str, str]], content: bytes, expected: list[tuple[str, str]]
 ) -> None:
     files = Files()
@@ -87,7 +87,7 @@ def test_d2_synced_write_has_all_of_it_synced(
     assert (tmp_path / "file").read_bytes() == content
 
 
-def test_d2_synced_write_takes_two_calls_where_python_lacks_the_flag(
+def test_synced_write_takes_two_calls_where_python_lacks_the_flag(
     tmp_path: Path, asked: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(os, "RWF_DSYNC")

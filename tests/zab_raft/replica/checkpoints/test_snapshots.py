@@ -31,7 +31,7 @@ def test_member_that_lags_behind_the_log_gets_a_snapshot(quick_path: Path) -> No
     assert cell[3].replica._store.index > 20
 
 
-def test_d10_crash_right_after_a_snapshot_is_in_place_leaves_it(quick_path: Path) -> None:
+def test_crash_right_after_a_snapshot_is_in_place_leaves_it(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     lag_behind_the_log(cell)
     cell[3].start()
@@ -48,7 +48,7 @@ def test_d10_crash_right_after_a_snapshot_is_in_place_leaves_it(quick_path: Path
     cell.check()
 
 
-def test_l8_snapshot_that_did_not_arrive_is_sent_again(quick_path: Path) -> None:
+def test_snapshot_that_did_not_arrive_is_sent_again(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     lag_behind_the_log(cell)
     cell.network.snapshots_work = False
@@ -154,7 +154,7 @@ def test_own_commands_that_came_with_a_snapshot_are_done(quick_path: Path) -> No
     cell.check()
 
 
-def test_l8_leader_that_never_heard_that_its_snapshot_arrived_goes_on_behind_it(quick_path: Path) -> None:
+def test_leader_that_never_heard_that_its_snapshot_arrived_goes_on_behind_it(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     lag_behind_the_log(cell)
     cell[3].start()

@@ -40,7 +40,7 @@ def log_entries(member: TestMember) -> list[bytes]:
     return [entry.data for entry in log.slice(log.first_index, log.last_index + 1, 1 << 60)]
 
 
-def test_d1_vote_leaves_when_it_is_durable(quick_path: Path) -> None:
+def test_vote_leaves_when_it_is_durable(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     for number in (2, 3):
@@ -57,7 +57,7 @@ def test_d1_vote_leaves_when_it_is_durable(quick_path: Path) -> None:
     cell.check()
 
 
-def test_d2_entries_are_acknowledged_when_they_are_durable(quick_path: Path) -> None:
+def test_entries_are_acknowledged_when_they_are_durable(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     for number in (2, 3):
@@ -71,7 +71,7 @@ def test_d2_entries_are_acknowledged_when_they_are_durable(quick_path: Path) -> 
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
 
 
-def test_d9_nothing_is_applied_before_it_is_durable_here(quick_path: Path) -> None:
+def test_nothing_is_applied_before_it_is_durable_here(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell[1].log_thread.held = True
@@ -82,7 +82,7 @@ def test_d9_nothing_is_applied_before_it_is_durable_here(quick_path: Path) -> No
     cell.check()
 
 
-def test_l16_slow_disk_of_a_follower_makes_no_election(quick_path: Path) -> None:
+def test_slow_disk_of_a_follower_makes_no_election(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell[2].log_thread.held = True
@@ -105,7 +105,7 @@ def test_power_cut_of_all_members_loses_nothing_that_was_acknowledged(quick_path
     assert set(written) <= set(cell[3].journal.effects)
 
 
-def test_d20_restart_applies_what_is_known_committed_and_no_more(quick_path: Path) -> None:
+def test_restart_applies_what_is_known_committed_and_no_more(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.cut(1)
@@ -118,7 +118,7 @@ def test_d20_restart_applies_what_is_known_committed_and_no_more(quick_path: Pat
     assert not set(lost) & set(cell[1].journal.effects)
 
 
-def test_d6_replaced_end_of_the_log_is_replaced_on_disk(quick_path: Path) -> None:
+def test_replaced_end_of_the_log_is_replaced_on_disk(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.cut(1)
@@ -138,7 +138,7 @@ def test_d6_replaced_end_of_the_log_is_replaced_on_disk(quick_path: Path) -> Non
     cell.check()
 
 
-def test_d6_crash_before_the_replacement_is_durable_leaves_the_old_end(quick_path: Path) -> None:
+def test_crash_before_the_replacement_is_durable_leaves_the_old_end(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.cut(1)
@@ -157,7 +157,7 @@ def test_d6_crash_before_the_replacement_is_durable_leaves_the_old_end(quick_pat
     cell.check()
 
 
-def test_d12_torn_record_is_left_out(quick_path: Path) -> None:
+def test_torn_record_is_left_out(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     written = cell.write(1, 5)
     cell.settle()
@@ -173,7 +173,7 @@ def test_d12_torn_record_is_left_out(quick_path: Path) -> None:
     cell.check()
 
 
-def test_d3_d13_damage_in_the_middle_of_the_log_is_refused(quick_path: Path) -> None:
+def test_damage_in_the_middle_of_the_log_is_refused(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1, 5)
     cell.write(1, 5)
@@ -190,7 +190,7 @@ def test_d3_d13_damage_in_the_middle_of_the_log_is_refused(quick_path: Path) -> 
     assert "is damaged at offset" in str(member.errors[0])
 
 
-def test_d14_failed_write_ends_the_member_without_another_answer(quick_path: Path) -> None:
+def test_failed_write_ends_the_member_without_another_answer(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell[2].log_thread.held = True
@@ -211,7 +211,7 @@ def test_d14_failed_write_ends_the_member_without_another_answer(quick_path: Pat
     assert cell[2].replica._store.index == index  # what it is left with is not to be trusted
 
 
-def test_d15_restart_writes_the_tail_again_before_it_takes_part(quick_path: Path) -> None:
+def test_restart_writes_the_tail_again_before_it_takes_part(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1, 10)
     cell.settle()
@@ -225,7 +225,7 @@ def test_d15_restart_writes_the_tail_again_before_it_takes_part(quick_path: Path
     assert log_entries(cell[2]) == before
 
 
-def test_d16_full_disk_makes_the_leader_hand_over(quick_path: Path) -> None:
+def test_full_disk_makes_the_leader_hand_over(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1)
     cell[1].log_thread.on_writable(False)
@@ -265,7 +265,7 @@ def test_leader_whose_disk_hangs_hands_over(quick_path: Path) -> None:
     cell.check()
 
 
-def test_d16_leader_whose_disk_was_full_before_hands_over(quick_path: Path) -> None:
+def test_leader_whose_disk_was_full_before_hands_over(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell[2].log_thread.on_writable(False)
     cell.elect(2)
@@ -275,7 +275,7 @@ def test_d16_leader_whose_disk_was_full_before_hands_over(quick_path: Path) -> N
     cell.check()
 
 
-def test_d16_member_whose_disk_is_full_starts_with_the_room_its_log_has(
+def test_member_whose_disk_is_full_starts_with_the_room_its_log_has(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It goes on in a copy of the segment that it filled last; those before it, and what they keep, stay."""
@@ -310,14 +310,14 @@ def _no_room_for_a_segment(allocate: Callable[..., None]) -> Callable[..., None]
     return allocate_little
 
 
-def test_d18_directory_of_a_cell_member_never_starts_standalone(quick_path: Path) -> None:
+def test_directory_of_a_cell_member_never_starts_standalone(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell[2].cut_power()
     with pytest.raises(DirectoryError, match="belongs to a cluster member"):
         JournalMember(cell[2].directory, member=2).start()
 
 
-def test_d3_d18_directory_that_lost_its_log_is_refused(quick_path: Path) -> None:
+def test_directory_that_lost_its_log_is_refused(quick_path: Path) -> None:
     cell = Cell(quick_path, level=Level.SAFETY).start()
     cell.settle()
     cell[2].cut_power()
@@ -371,7 +371,7 @@ def test_writes_that_wait_are_joined_to_one_record(quick_path: Path) -> None:
     cell.check()
 
 
-def test_d4_joined_readies_hold_the_newest_entries_and_hard_state(quick_path: Path) -> None:
+def test_joined_readies_hold_the_newest_entries_and_hard_state(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     cell.network.cut(1)
@@ -406,7 +406,7 @@ def test_configuration_and_founding_members_are_in_the_checkpoint(quick_path: Pa
     cell.check()
 
 
-def test_d11_kept_tail_outlives_a_restart(quick_path: Path) -> None:
+def test_kept_tail_outlives_a_restart(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell[3].kill()
     cell.write(1, 10)
@@ -484,7 +484,7 @@ def test_member_that_waits_for_its_cell_has_nothing_to_back_up(
 
 
 @pytest.mark.parametrize("count", range(4, 14))
-def test_d6_deposed_leader_whose_end_crossed_a_segment_starts_again(quick_path: Path, count: int) -> None:
+def test_deposed_leader_whose_end_crossed_a_segment_starts_again(quick_path: Path, count: int) -> None:
     cell = Cell(quick_path, segment_bytes=4096, log_tail_bytes=512).start()
     cell.write(1, 3)
     cell.settle()
