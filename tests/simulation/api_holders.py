@@ -2,9 +2,9 @@
 
 The sessions, keep-alives and locks are the product's own; only HTTP is left out. What has to hold:
 
-F1  fencing tokens grow
-F2  nobody gets the lock while the lease of another holder lasts
-X8  a session whose keep-alive was answered has its whole timeout from when that was sent
+- tokens grow: fencing tokens grow
+- one lock holder: nobody gets the lock while the lease of another holder lasts
+- full session timeout: a session whose keep-alive was answered has its whole timeout from when that was sent
 """
 
 from __future__ import annotations
@@ -178,8 +178,10 @@ class Holder:
             return
         token = answer["token"]
         if self._world.now_s < self._lease_ends_s:
-            require(not any(each.holds for each in api.holders), "F2", f"token {token} while the lock is held")
-            require(token > api.last_token, "F1", f"token {token} after {api.last_token}")
+            require(
+                not any(each.holds for each in api.holders), "one lock holder", f"token {token} while the lock is held"
+            )
+            require(token > api.last_token, "tokens grow", f"token {token} after {api.last_token}")
             self._token = api.last_token = token
             self._simulation.reached["API lock held"] += 1
         # Now and then it stops without a release, and holds the lock for as long as its lease lasts.

@@ -25,7 +25,7 @@ def check_authors(tree: Tree, reference: Reference) -> int:
             ):
                 author, (causes, session_id) = decode_author(block.author(place)), _expected(step)
                 is_right = author is not None and author.cause in causes and author.session_id == session_id
-                require(is_right, "S5", f"the history says {author} for op {step.op} at {revision}")
+                require(is_right, "state machine safety", f"the history says {author} for op {step.op} at {revision}")
                 count += 1
     return count
 

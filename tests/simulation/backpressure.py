@@ -1,7 +1,7 @@
 """Runs with a small limit on the log after the checkpoint. They end with a flood of writes while checkpoints fail.
 
-B1  the backlog that a member counts is that of its disk
-B2  under the flood, no member's backlog grows by more than the limit and what was under way
+- backlog is counted: the backlog that a member counts is that of its disk
+- backlog is bounded: under the flood, no member's backlog grows by more than the limit and what was under way
 """
 
 from __future__ import annotations
@@ -118,5 +118,13 @@ class Backpressure:
         disk, counted = machine.voter.disk, replica.backlog_bytes
         found = size_bytes([each for each in disk.entries if stored.snapshot.index < each.index <= stored.last_index])
         if disk.snapshot.index == stored.snapshot.index and not replica._write_queue.oldest:
-            require(counted == found, "B1", f"member {machine.number} counts {counted} bytes and has {found}")
-        require(found <= bound_bytes, "B2", f"member {machine.number} has {found} bytes after its checkpoint")
+            require(
+                counted == found,
+                "backlog is counted",
+                f"member {machine.number} counts {counted} bytes and has {found}",
+            )
+        require(
+            found <= bound_bytes,
+            "backlog is bounded",
+            f"member {machine.number} has {found} bytes after its checkpoint",
+        )

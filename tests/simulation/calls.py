@@ -150,22 +150,22 @@ def reconfig(joining: bytes | None, leaving: bytes | None) -> Call:
 
 def check_read(call: Call, state: State) -> None:
     """The answer to a read is what the state has."""
-    require((call.error == ErrorCode.NO_AUTH) == call.is_forbidden, "T1", f"{call}, against the roles")
+    require((call.error == ErrorCode.NO_AUTH) == call.is_forbidden, "tenant roles", f"{call}, against the roles")
     if call.is_forbidden:
         return
     node = state.nodes.get(call.path)
     if node is None:
-        require(call.error == ErrorCode.NO_NODE, "R1", f"{call}, and there was no such node")
+        require(call.error == ErrorCode.NO_NODE, "linearizability", f"{call}, and there was no such node")
         return
-    require(not call.error, "R1", f"{call}, and the node was there")
+    require(not call.error, "linearizability", f"{call}, and the node was there")
     if call.op == Op.GET_DATA:
-        require(call.body == node, "R1", f"{call} is {call.body!r}, and the node was {node!r}")
+        require(call.body == node, "linearizability", f"{call} is {call.body!r}, and the node was {node!r}")
     elif call.op == Op.EXISTS:
-        require(call.body == node[-STAT_BYTES:], "R1", f"{call} has another Stat")
+        require(call.body == node[-STAT_BYTES:], "linearizability", f"{call} has another Stat")
     else:
         names = Reader(call.body).strings() or []
-        require(call.body.endswith(node[-STAT_BYTES:]), "R1", f"{call} has another Stat")
+        require(call.body.endswith(node[-STAT_BYTES:]), "linearizability", f"{call} has another Stat")
         prefix = call.path.rstrip(b"/") + b"/"
         children = {path[len(prefix) :] for path in state.nodes if path.startswith(prefix) and path != call.path}
         there = {name for name in children if b"/" not in name}
-        require(sorted(names) == sorted(there), "R1", f"{call} is {names}, there were {there}")
+        require(sorted(names) == sorted(there), "linearizability", f"{call} is {names}, there were {there}")

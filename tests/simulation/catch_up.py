@@ -1,6 +1,6 @@
 """Checkpoints that fail, and the check that a follower catches up while they do, under writes and at the run's pace.
 
-L3  a member that was away comes to apply what the leader had applied when it came back
+- catch-up: a member that was away comes to apply what the leader had applied when it came back
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class CatchUp:
                 machine.run(machine.replica._checkpointer.begin)
 
     def bring_back(self, follower: Machine) -> None:
-        """L3. A snapshot alone does not do: the member has to go on from it with the log."""
+        """A snapshot alone does not do: the member has to go on from it with the log."""
         simulation = self._simulation
         follower.start()
 
@@ -101,5 +101,5 @@ class CatchUp:
             simulation._tidy()
             return follower.has_entered and follower.replica.applied_index >= goal
 
-        simulation._await(f"member {follower.number} that has caught up (L3)", has_caught_up)
+        simulation._await(f"member {follower.number} that has caught up", has_caught_up)
         simulation.reached["caught up"] += 1

@@ -161,7 +161,9 @@ class Client:
             self.simulation.opened(session_id, password)
             self.sessions += 1
             self.writes_sent = 0
-        require(self.session_id in (0, session_id), "X6", f"client {self.number} is given another session")
+        require(
+            self.session_id in (0, session_id), "session integrity", f"client {self.number} is given another session"
+        )
         self.session_id, self._password = session_id, password
         self.timeout_ms = min(self.timeout_ms, timeout_ms)
         self._is_open = True
@@ -284,15 +286,15 @@ class Client:
             event_type, _, path = reader.int(), reader.int(), reader.ustring() or b""
             self._book.notified(zxid, event_type, path, self._line_zxid)
             return
-        require(bool(self._pending), "X1", f"client {self.number} asked for nothing and is answered {xid}")
+        require(bool(self._pending), "session order", f"client {self.number} asked for nothing and is answered {xid}")
         call = self._next_answered(xid)
-        require(call.xid == xid, "X1", f"{call}: its answer is {xid}, it was asked as {call.xid}")
+        require(call.xid == xid, "session order", f"{call}: its answer is {xid}, it was asked as {call.xid}")
         call.zxid, call.error, call.body = zxid, error, payload[reader.position :]
         call.ended = self.simulation.next_place()
         if call.op == Op.AUTH:
             require(not error, "auth", error)
             return
-        require(zxid >= self._last_zxid, "X5", f"{call}, and zxid {self._last_zxid} was seen before")
+        require(zxid >= self._last_zxid, "zxid order", f"{call}, and zxid {self._last_zxid} was seen before")
         self._book.replied(zxid)
         self._last_zxid = self._line_zxid = zxid
         self.answered += xid != PING_XID
@@ -313,7 +315,7 @@ class Client:
 
     def _answered(self, call: Call) -> None:
         if call.op == Op.SET_WATCHES2:
-            require(not call.error, "X7", f"{call}")
+            require(not call.error, "watch delivery", f"{call}")
             self._book.set_again(call.zxid, self.line.connection.server.pipeline._tree.history.oldest)
         elif call.is_write:
             self.simulation.write_answered(self, call)
@@ -323,10 +325,10 @@ class Client:
             self.simulation.read_answered(self, call)
             self._remember(call)
         elif call.op == Op.SYNC:
-            require(call.zxid >= call.floor, "R1", f"{call}, and {call.floor} had been seen before")
+            require(call.zxid >= call.floor, "linearizability", f"{call}, and {call.floor} had been seen before")
         elif call.op == Op.ADD_WATCH and call.watch is not None:
             may_read = True in self._read_verdicts(call.path, call.zxid, call.zxid)
-            require(call.error == (ErrorCode.OK if may_read else ErrorCode.NO_AUTH), "T1", f"{call}")
+            require(call.error == (ErrorCode.OK if may_read else ErrorCode.NO_AUTH), "tenant roles", f"{call}")
             if may_read:
                 self._book.arm(call.watch, call.path, call.zxid)
         if call.op == Op.CLOSE_SESSION and not call.error:

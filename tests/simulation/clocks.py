@@ -67,11 +67,19 @@ class Clocks:
         if op > 0 and leader is not None and not self._simulation.versions.are_mixed:
             ages_s = [EPOCH_S + offset_s + now_s - time_ms / 1000 for offset_s in self._offsets_s[leader]]
             is_leaders = any(-ROUNDING_S < age_s < LATENCY_S for age_s in ages_s)
-            require(is_leaders, "C1", f"the time of zxid {tree.zxid} is not that of member {leader}, the leader")
+            require(
+                is_leaders,
+                "time is the leader's",
+                f"the time of zxid {tree.zxid} is not that of member {leader}, the leader",
+            )
         for event_type, path, _ in tree.events:
             if op == Op.CREATE_TTL and event_type == EventType.NODE_CREATED:
                 self._created_s[path], self._created_wall_s[path] = now_s, time_ms / 1000
             elif op == Op.DELETE_CONTAINER and event_type == EventType.NODE_DELETED and path in self._created_s:
                 self._simulation.reached["TTL node expired"] += 1
                 age_s = now_s - self._created_s.pop(path)
-                require(age_s > TTL_MS / 1000 - ROUNDING_S, "C2", f"{path.decode()} expired after {age_s:.3f} s")
+                require(
+                    age_s > TTL_MS / 1000 - ROUNDING_S,
+                    "no early TTL expiry",
+                    f"{path.decode()} expired after {age_s:.3f} s",
+                )

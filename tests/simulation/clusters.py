@@ -1,8 +1,10 @@
 """The clusters of one run. Each growth, restore and recovery gives one up and bootstraps the next.
 
-O1  one cluster is writable: none begins unless the operator asks for it, and none that was given up has a leader
-O2  a new cluster has the data that the operator chose: all of a standalone server, a backup or a survivor
-O3  its zxids, and so its fencing tokens, are above all that were given out before
+- one writable cluster: one cluster is writable: none begins unless the operator asks for it, and none that was given up
+  has a leader
+- bootstrap keeps the data: a new cluster has the data that the operator chose: all of a standalone server, a backup or
+  a survivor
+- zxids grow across clusters: its zxids, and so its fencing tokens, are above all that were given out before
 """
 
 from __future__ import annotations
@@ -92,7 +94,7 @@ class ObservedOfflineTree(OfflineTree):
 
 
 class Clusters:
-    """Checks O1 to O3."""
+    """Checks the three invariants above."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -112,7 +114,7 @@ class Clusters:
         """The cluster that this machine's member starts in."""
         id = machine.replica.cluster_id
         if id not in self._by_id:
-            require(self._may_begin, "O1", f"member {machine.number} begins a second cluster")
+            require(self._may_begin, "one writable cluster", f"member {machine.number} begins a second cluster")
             self._may_begin = False
             self.current = self._by_id[id] = Cluster(id)
         return self._by_id[id]
@@ -136,17 +138,31 @@ class Clusters:
         """A cluster is about to begin from this tree."""
         source, reference = self.wanted, self._simulation.reference
         text = f"member {machine.number} bootstraps a cluster from zxid {tree.zxid}"
-        require(source is not None, "O1", f"{text}, unasked")
+        require(source is not None, "one writable cluster", f"{text}, unasked")
         assert source is not None
         if source.machine is None:
-            require(tree.zxid == source.zxid, "O2", f"{text}, and the newest backup has {source.zxid}")
+            require(
+                tree.zxid == source.zxid, "bootstrap keeps the data", f"{text}, and the newest backup has {source.zxid}"
+            )
         else:
-            require(machine is source.machine, "O2", f"{text}, and the data is at member {source.machine.number}")
+            require(
+                machine is source.machine,
+                "bootstrap keeps the data",
+                f"{text}, and the data is at member {source.machine.number}",
+            )
             entries = machine.last_voter.disk.entries
             last = max((each.index for each in entries if each.kind is EntryKind.COMMAND and each.data), default=0)
-            require(not last or tree.zxid >= tree.base + last, "O2", f"{text}, and its log went on to index {last}")
+            require(
+                not last or tree.zxid >= tree.base + last,
+                "bootstrap keeps the data",
+                f"{text}, and its log went on to index {last}",
+            )
         if source.kind == "growth":
-            require(tree.zxid == reference.last, "O2", f"{text}, and zxid {reference.last} was committed")
+            require(
+                tree.zxid == reference.last,
+                "bootstrap keeps the data",
+                f"{text}, and zxid {reference.last} was committed",
+            )
         if source.kind != "recovery" and tree.zxid:
             reference.same_state(tree, tree.zxid)
         return source
@@ -155,7 +171,11 @@ class Clusters:
         simulation = self._simulation
         last = simulation.reference.last
         simulation.world.note(f"{source.kind}: a cluster begins at zxid {tree.zxid}")
-        require(tree.zxid > last, "O3", f"a cluster begins at zxid {tree.zxid}, and {last} was given out")
+        require(
+            tree.zxid > last,
+            "zxids grow across clusters",
+            f"a cluster begins at zxid {tree.zxid}, and {last} was given out",
+        )
         self.wanted, self._may_begin = None, True
         simulation.reached[source.kind] += 1
         before = simulation.reference.steps[last].state if last else State.of(tree)

@@ -1,8 +1,8 @@
-"""X9: a connected client has a live session, so two holders of a lock are never both connected.
+"""A connected client has a live session, so two holders of a lock are never both connected.
 
 Another client can get the lock as soon as the expiry of the holder's session is applied anywhere. By then every server
 that runs has closed the holder's connection, or the holder has given it up. A server that was paused sends it nothing
-more. For keep-alives of the native API, X8 says the same.
+more. For keep-alives of the native API, the check of the full session timeout says the same.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class ConnectedWitness:
         line = client.line
         if line is not None and client.is_connected and line.is_served:
             text = f"session {session_id:x} expires, and client {client.number} is connected to {line.machine_number}"
-            require(False, "X9", text)
+            require(False, "connected session is live", text)
 
     def _is_beyond_assumption(self, client: Client) -> bool:
         """Its server has not heard it for a whole timeout, and measures that with too slow a clock."""
@@ -112,4 +112,4 @@ class ConnectedWitness:
         if line is not None and expired_s is not None:
             late_s = line.frame_written_s - expired_s
             text = f"{line.machine_number} serves client {client.number} {late_s:.3f} s after its session expired"
-            require(late_s <= 0, "X9", text)
+            require(late_s <= 0, "connected session is live", text)

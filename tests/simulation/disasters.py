@@ -87,7 +87,9 @@ class Disasters:
             return
         zxid = archive.header.zxid
         if archive.header.current and zxid < acknowledged:
-            self._world.fault = f"O2: a backup ends with zxid {zxid}, and {acknowledged} was acknowledged before"
+            self._world.fault = (
+                f"bootstrap keeps the data: a backup ends with zxid {zxid}, and {acknowledged} was acknowledged before"
+            )
         path = self._simulation.directory / f"backup-{next(self._names)}"
         path.write_bytes(content)
         secret = self._simulation.reference.state(zxid).secret if zxid else b""

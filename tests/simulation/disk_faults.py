@@ -196,12 +196,24 @@ class DiskFaults:
         if are_two_out():
             return
         held = [each for each in machine.member.admission if each.live is not None and not each.has_ended]
-        require(not held, "L2", f"member {machine.number} applies nothing and keeps {len(held)} clients")
+        require(
+            not held,
+            "hung member is bypassed",
+            f"member {machine.number} applies nothing and keeps {len(held)} clients",
+        )
         leader = simulation.leader()
         assert machine.voter is not None
-        require(leader is not None and leader is not machine, "L2", "a member whose disk hangs still leads")
+        require(
+            leader is not None and leader is not machine,
+            "hung member is bypassed",
+            "a member whose disk hangs still leads",
+        )
         assert leader is not None
-        require(machine.voter.id not in leader.replica._members.synced(), "L2", "the leader counts on a hung member")
+        require(
+            machine.voter.id not in leader.replica._members.synced(),
+            "hung member is bypassed",
+            "the leader counts on a hung member",
+        )
         simulation.reached["stall"] += 1
 
     def _is_behind(self, machine: Machine) -> bool:

@@ -272,11 +272,13 @@ class LockSimulation(Simulation):
             self.reached["told too late"] += 1
             return
         newest = max(self._tokens, default=0)
-        require(token > newest, "F1", f"token {token} after {newest}")
+        require(token > newest, "tokens grow", f"token {token} after {newest}")
         for before, other in zip(self._tokens, self._tenures, strict=True):
             is_lost = other.standing(now_s) is Standing.LOST
             require(
-                is_lost, "F2", f"token {token} is given, and token {before} is not lost before {other.ends_s:.3f} s"
+                is_lost,
+                "one lock holder",
+                f"token {token} is given, and token {before} is not lost before {other.ends_s:.3f} s",
             )
         self._tokens.append(token)
         self._tenures.append(tenure)

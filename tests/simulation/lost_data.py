@@ -1,6 +1,7 @@
 """Members lose their data one at a time, as under a scheduler that waits until all have their role. No operator helps.
 
-H1  an excluded member's files stay as they are until its cluster has taken it back, and are kept afterwards
+- excluded files are kept: an excluded member's files stay as they are until its cluster has taken it back, and are kept
+  afterwards
 """
 
 from __future__ import annotations
@@ -97,7 +98,9 @@ class LostData:
             places = ["state"] if machine.cluster is None else ["replaced/first/state", "replaced/latest/state"]
             files = [machine.path / place / "data.mdb" for place in places]
             is_kept = any(each.exists() and each.stat().st_ino == inode for each in files)
-            require(is_kept, "H1", f"the old checkpoint of member {machine.number} is not in {places}")
+            require(
+                is_kept, "excluded files are kept", f"the old checkpoint of member {machine.number} is not in {places}"
+            )
 
     def _end(self, machine: Machine, what: str) -> None:
         self._simulation.world.note(f"{machine.number}: {what}")

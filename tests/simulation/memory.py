@@ -1,8 +1,10 @@
 """Members with little memory for the tree, which changes while they run. `rules` checks each write against the limit.
 
-M1  the log gives a voter only a figure that it has had, and keeps that while it is a voter, whoever leads
-M2  in a calm cluster every member holds the present figures of the voters, and those of nobody else
-M3  when the voters get more memory, the tree grows again
+- logged memory was reported: the log gives a voter only a figure that it has had, and keeps that while it is a voter,
+  whoever leads
+- logged memory is current: in a calm cluster every member holds the present figures of the voters, and those of nobody
+  else
+- more memory lifts the limit: when the voters get more memory, the tree grows again
 """
 
 from __future__ import annotations
@@ -71,12 +73,24 @@ class Memory:
     def applied(self, tree: Tree, step: Step) -> None:
         logged, estimate = tree.voter_memory, memory.estimate(tree)
         for number, room_bytes in logged.items():
-            require(room_bytes in self._reported[number], "M1", f"member {number} never had {room_bytes} bytes")
+            require(
+                room_bytes in self._reported[number],
+                "logged memory was reported",
+                f"member {number} never had {room_bytes} bytes",
+            )
         roster = TreeMembership(tree).current if self._logged != logged else None
         for number in self._logged.keys() - logged.keys():
             is_voter = roster.raft_id(number) in roster.voters
-            require(step.op == SET_MEMORY, "M1", f"the memory of member {number} is lost at zxid {tree.zxid}")
-            require(not is_voter or 0 in self._reported[number], "M1", f"voter {number} loses its memory limit")
+            require(
+                step.op == SET_MEMORY,
+                "logged memory was reported",
+                f"the memory of member {number} is lost at zxid {tree.zxid}",
+            )
+            require(
+                not is_voter or 0 in self._reported[number],
+                "logged memory was reported",
+                f"voter {number} loses its memory limit",
+            )
             self._simulation.reached["memory limit ends with its voter"] += not is_voter
         if estimate + memory.ZNODE_BYTES > tree.memory_limit_bytes:
             self._full_at = tree.memory_limit_bytes
@@ -89,10 +103,12 @@ class Memory:
         if not self.is_limited:
             return
         simulation = self._simulation
-        simulation._await("memory of the voters in the log (M2)", self._is_logged)
+        simulation._await("memory of the voters in the log", self._is_logged)
         self._has_plenty = True
         self._rooms.clear()
-        simulation._await("more memory in the log (M3)", self._is_logged)  # from here on, T3 allows no refusal for it
+        simulation._await(
+            "more memory in the log", self._is_logged
+        )  # from here on, the check of size limits allows no refusal for it
 
     def _is_logged(self) -> bool:
         simulation = self._simulation

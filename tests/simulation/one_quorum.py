@@ -1,6 +1,6 @@
 """Progress while only one quorum is healthy: all other members stay broken, and no operator helps.
 
-L3  every member of that quorum is ready, and gets a write committed
+- quorum makes progress: every member of that quorum is ready, and gets a write committed
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Storage outages that outlast session timeouts, in a cluster that is otherwise calm.
 
-X10  no running client loses its session to an outage
-L3   a dead client's session expires, also while the disks are slow or the outages repeat
+- sessions survive outages: no running client loses its session to an outage
+- dead sessions expire: a dead client's session expires, also while the disks are slow or the outages repeat
 """
 
 from __future__ import annotations
@@ -96,7 +96,11 @@ class Outages:
         count = 0
         while count < 3 or not self._has_expired(dead):
             count += 1
-            require(count <= OUTAGES_MOST, "L3", f"a dead client's session has outlived {OUTAGES_MOST} outages")
+            require(
+                count <= OUTAGES_MOST,
+                "dead sessions expire",
+                f"a dead client's session has outlived {OUTAGES_MOST} outages",
+            )
             leader = simulation.leader()
             self._begin(fault, self._machines(scope))
             simulation.let_pass(self._chance.uniform(0.5, 1.2) * TIMEOUT_S)
@@ -105,7 +109,11 @@ class Outages:
             if simulation.leader() is not leader:  # a new leader gives every session a full timeout
                 simulation._await("leader after the outage", lambda: simulation.leader() is not None)
                 simulation.let_pass(TIMEOUT_S + EXPIRY_S, until=partial(self._has_expired, dead))
-                require(self._has_expired(dead), "L3", "a new leader does not expire a dead client's session")
+                require(
+                    self._has_expired(dead),
+                    "dead sessions expire",
+                    "a new leader does not expire a dead client's session",
+                )
         self._end(dead, sessions)
 
     def _machines(self, scope: str) -> list[Machine]:
@@ -141,7 +149,7 @@ class Outages:
         simulation._await("expiry after the outage", partial(self._has_expired, dead))
         simulation._await("holders after the outage", lambda: all(each.is_idle for each in sessions))
         lost = [each.number for each, session_id in sessions.items() if session_id in simulation.reference.ended]
-        require(not lost, "X10", f"the running clients {lost} lost their sessions to an outage")
+        require(not lost, "sessions survive outages", f"the running clients {lost} lost their sessions to an outage")
         for holder in sessions:
             holder.die()
         simulation._await("expiry of all holders", lambda: all(map(self._has_expired, sessions)))

@@ -233,14 +233,20 @@ class Proxies:
         for host in self.hosts.values():
             oldest = max(host.tree.history.oldest, machine.tree.history.oldest)
             is_same = state(host.tree, oldest) == state(machine.tree, oldest)
-            require(is_same, "P1", f"proxy {host.number} has caught up, and differs from member {machine.number}")
+            require(
+                is_same,
+                "proxy copy is exact",
+                f"proxy {host.number} has caught up, and differs from member {machine.number}",
+            )
             is_same = host.member.backend.cluster_id == machine.member.backend.cluster_id
-            require(is_same, "P1", f"proxy {host.number} has the tree of one cluster and the id of another")
+            require(
+                is_same, "proxy copy is exact", f"proxy {host.number} has the tree of one cluster and the id of another"
+            )
             self.simulation.reached["change of upstream"] += host.member.backend.changes
             self.simulation.reached["chain"] += host.pipe is not None and host.pipe.upstream in self.hosts
 
     def change_upstream(self) -> None:
-        """In a calm cell with busy clients, a proxy loses its upstream: no connection at any proxy closes (P2)."""
+        """In a calm cell with busy clients, a proxy loses its upstream: no connection at any proxy closes."""
         simulation = self.simulation
         host = self.chance.choice(list(self.hosts.values()))
         simulation.is_quiet = False
@@ -269,7 +275,7 @@ class Proxies:
             for line in lines:
                 require(
                     line not in self.witness.dismissed,
-                    "P2",
+                    "proxy keeps its clients",
                     f"proxy {line.machine_number} sent a client away at a change",
                 )
             simulation.reached["connection kept at a change"] += len(lines)

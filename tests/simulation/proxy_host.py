@@ -124,7 +124,7 @@ class ProxyHost:
         self.world.fault = self.world.fault or f"proxy {self.number} failed: {failure.getTraceback()}"
 
     def _wants_to_end(self) -> None:
-        require(False, "P1", f"proxy {self.number} ends by itself: {self.simulation.last_words}")
+        require(False, "proxy copy is exact", f"proxy {self.number} ends by itself: {self.simulation.last_words}")
 
     def end(self, is_heard: bool = True) -> None:
         """The process is killed, or, if nobody hears of it, the machine is off."""
@@ -168,7 +168,11 @@ class ProxyHost:
             self.follows_since_s = self.world.now_s
             self.world.note(f"proxy {self.number} follows {self.pipe.upstream if self.pipe else 'nobody'}")
         if upstream._copy.has_diverged:
-            require(False, "P1", f"proxy {self.number} finds that its copy differs from its upstream's tree")
+            require(
+                False,
+                "proxy copy is exact",
+                f"proxy {self.number} finds that its copy differs from its upstream's tree",
+            )
 
     # ---- its network
 

@@ -1,9 +1,12 @@
 """What has to hold for proxies, beside all that holds for members:
 
-P1  a proxy never finds its copy wrong, and one that has caught up has the members' tree and cluster id
-P2  it closes a client's connection only for a documented reason, and a change of its upstream is none
-P3  it loads a snapshot only if its upstream's backlog does not reach back far enough
-P4  one that is cut off, or lags by more than `proxy.max_lag_ms`, sends each client away after half of its timeout
+- proxy copy is exact: a proxy never finds its copy wrong, and one that has caught up has the members' tree and cluster
+  id
+- proxy keeps its clients: it closes a client's connection only for a documented reason, and a change of its upstream is
+  none
+- no needless snapshot: it loads a snapshot only if its upstream's backlog does not reach back far enough
+- stale proxy disconnects: one that is cut off, or lags by more than `proxy.max_lag_ms`, sends each client away after
+  half of its timeout
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ LOOK_S = 1.5 * report_interval_ms(TICK_MS) / 1000
 
 
 class ProxyWitness:
-    """Checks P2 to P4."""
+    """Checks when a proxy closes connections and loads snapshots."""
 
     def __init__(self, proxies: Proxies) -> None:
         self._proxies = proxies
@@ -50,7 +53,11 @@ class ProxyWitness:
         is_silent = connection.live is not None and proxy.state.monotonic_ms() >= silent_at_ms(connection.live)
         has_reason = is_old or is_silent or host.is_stopping or host.is_loading or proxy.availability.turns_clients_away
         has_reason |= self._simulation.features.moves.may_disconnect(proxy.tree, session.id)
-        require(has_reason, "P2", f"proxy {host.number} closes the connection of session {session.id:x}")
+        require(
+            has_reason,
+            "proxy keeps its clients",
+            f"proxy {host.number} closes the connection of session {session.id:x}",
+        )
         self._simulation.reached["client sent away for lag"] += is_old
 
     def loads_snapshot(self, host: ProxyHost) -> None:
@@ -66,7 +73,7 @@ class ProxyWitness:
         )
         is_same_process = server.process is host.pipe_of(host.member.backend._link).far.process
         text = f"proxy {host.number} loads a snapshot, and {server.number} has all after zxid {host.tree.zxid}"
-        require(not (could_resume and is_same_process), "P3", text)
+        require(not (could_resume and is_same_process), "no needless snapshot", text)
 
     def look(self) -> None:
         """From now on, regularly."""
@@ -81,7 +88,11 @@ class ProxyWitness:
                 most_s = (max(live.timeout_ms / 2, ELECTION_MS) / 1000 + LOOK_S) / host.rate
                 if line in before and (apart_s := self._apart_s(host)) > most_s:
                     text = f"proxy {host.number} is {apart_s:.3f} s from its cluster"
-                    require(False, "P4", f"{text}, and keeps a client with a timeout of {live.timeout_ms} ms")
+                    require(
+                        False,
+                        "stale proxy disconnects",
+                        f"{text}, and keeps a client with a timeout of {live.timeout_ms} ms",
+                    )
         self._world.at(LOOK_S, "looks at proxies", self.look)
 
     def _apart_s(self, host: ProxyHost) -> float:

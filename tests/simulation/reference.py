@@ -154,12 +154,12 @@ class Reference:
             self.steps[index] = Step(command, result, list(tree.events), State.of(tree))
             return
         if known is None:
-            require(index > self.last, "S5", f"index {index} is applied first behind {self.last}")
+            require(index > self.last, "state machine safety", f"index {index} is applied first behind {self.last}")
             self._put_down(tree, index, command, result)
             return
-        require(known.command == command, "S5", f"two commands at index {index}")
-        require(known.result == result, "X4", f"two results at index {index}: {known.result} and {result}")
-        require(known.events == tree.events, "X4", f"other events at index {index}")
+        require(known.command == command, "state machine safety", f"two commands at index {index}")
+        require(known.result == result, "determinism", f"two results at index {index}: {known.result} and {result}")
+        require(known.events == tree.events, "determinism", f"other events at index {index}")
         self.same_state(tree, index)
 
     def bootstrapped(self, tree: Tree, is_after_loss: bool) -> None:
@@ -179,18 +179,18 @@ class Reference:
         if tree.zxid in self.steps:
             self.same_state(tree, tree.zxid)
         else:
-            require(tree.zxid == 0, "S5", f"a state of index {tree.zxid}, which nobody applied")
+            require(tree.zxid == 0, "state machine safety", f"a state of index {tree.zxid}, which nobody applied")
 
     def same_state(self, tree: Tree, index: int) -> None:
         known, state = self.steps[index].state, State.of(tree)
         if known != state:
             differing = [name for name in State._fields if getattr(known, name) != getattr(state, name)]
-            require(False, "S5", f"other {differing} at index {index}")
+            require(False, "state machine safety", f"other {differing} at index {index}")
 
     def state(self, zxid: int) -> State:
         """The state that a reply of this zxid was made from."""
         step = self.steps.get(zxid)
-        require(step is not None, "X5", f"no command has the zxid {zxid}")
+        require(step is not None, "zxid order", f"no command has the zxid {zxid}")
         assert step is not None
         return step.state
 

@@ -1,10 +1,10 @@
 """A second account of roles and limits, worked out from the znodes alone, and the check of each write against it.
 
-T1  a request gets NoAuth if and only if the roles forbid it, or the tenant is not here
-T2  a tenant that is frozen for a move takes no write, except the delete of an ephemeral
-T3  a write gets QuotaExceeded only if it would exceed a limit, and never succeeds if it would
-T4  the usage that the tree keeps is what its znodes add up to
-T5  no secret is stored where the policy refuses secrets
+- tenant roles: a request gets NoAuth if and only if the roles forbid it, or the tenant is not here
+- frozen tenant: a tenant that is frozen for a move takes no write, except the delete of an ephemeral
+- size limits: a write gets QuotaExceeded only if it would exceed a limit, and never succeeds if it would
+- usage is counted: the usage that the tree keeps is what its znodes add up to
+- no secrets: no secret is stored where the policy refuses secrets
 """
 
 from __future__ import annotations
@@ -156,9 +156,13 @@ class Rules:
                 self._check_write(before, tree, step)
             elif step.op == Op.MULTI:
                 grown_bytes = before.room_bytes - (tree.keyspace_limit_bytes - tree.keyspace_bytes)
-                require(grown_bytes <= max(before.room_bytes, 0), "T3", f"zxid {tree.zxid} exceeds the keyspace limit")
+                require(
+                    grown_bytes <= max(before.room_bytes, 0),
+                    "size limits",
+                    f"zxid {tree.zxid} exceeds the keyspace limit",
+                )
                 is_within_memory = _memory_room(tree) >= min(before.memory_room_bytes, 0)
-                require(is_within_memory, "T3", f"zxid {tree.zxid} exceeds the memory limit")
+                require(is_within_memory, "size limits", f"zxid {tree.zxid} exceeds the memory limit")
         access = Access.of(nodes)
         if access != self._accesses[-1]:
             self._zxids.append(tree.zxid)
@@ -174,21 +178,23 @@ class Rules:
         path = reader.ustring() or b""
         text = f"{Op(step.op).name} of {path.decode()} gets {error} at zxid {tree.zxid}"
         if path.startswith(b"/zookeeper") or error == ErrorCode.UNIMPLEMENTED:
-            require(path.startswith(b"/zookeeper") or not before.options.ttl_nodes, "K1", text)
+            require(path.startswith(b"/zookeeper") or not before.options.ttl_nodes, "settings are the leader's", text)
             return
         identities = tree.identities(step.command[HEAD_BYTES : len(step.command) - len(step.record)])
         is_allowed = before.access.allows(identities, path, is_write=True)
-        require((error == ErrorCode.NO_AUTH) != is_allowed, "T1", f"{text} for {identities} under {before.access}")
+        require(
+            (error == ErrorCode.NO_AUTH) != is_allowed, "tenant roles", f"{text} for {identities} under {before.access}"
+        )
         is_unlock = step.op == Op.DELETE and (path not in before.nodes or owner_of(before.nodes[path]))
         is_frozen = is_allowed and before.access.phase == "frozen" and is_within(path, TOP) and not is_unlock
-        require((error == ErrorCode.NOT_READ_ONLY) == is_frozen, "T2", text)
+        require((error == ErrorCode.NOT_READ_ONLY) == is_frozen, "frozen tenant", text)
         self._reached["write refused by a role"] += not is_allowed and before.access.phase == "settled"
         self._reached["write to a frozen tenant"] += is_frozen
         if step.op == Op.DELETE:
             return
         data = reader.buffer() or b""
         is_refused_secret = SECRET in data and before.access.policy.get("secrets") == "refuse"
-        require(not is_refused_secret or error, "T5", text)
+        require(not is_refused_secret or error, "no secrets", text)
         self._reached["secret refused"] += is_refused_secret and error == ErrorCode.BAD_ARGUMENTS
         if error not in (ErrorCode.OK, ErrorCode.QUOTA_EXCEEDED):
             return
@@ -196,18 +202,28 @@ class Rules:
             reader.vector(Acl.decode, least_item_bytes=12)
             path += b"0" * 10 * (reader.int() in _SEQUENTIAL)
         limit = before.exceeded(path, data, step.op in _CREATES)
-        require(bool(limit) == bool(error), "T3", f"{text}, and it exceeds {limit or 'no limit'}")
+        require(bool(limit) == bool(error), "size limits", f"{text}, and it exceeds {limit or 'no limit'}")
         if limit:
             self._reached[f"refused by {limit}"] += 1
 
     def _check_usage(self, tree: Tree, access: Access) -> None:
         at = f"at zxid {tree.zxid}"
-        require(tree.keyspace_bytes == keyspace.measure(tree), "T4", f"the size of the keyspace is wrong {at}")
-        require(tree.overhead_bytes == memory.measure_overhead(tree), "T4", f"the memory estimate is wrong {at}")
+        require(
+            tree.keyspace_bytes == keyspace.measure(tree), "usage is counted", f"the size of the keyspace is wrong {at}"
+        )
+        require(
+            tree.overhead_bytes == memory.measure_overhead(tree),
+            "usage is counted",
+            f"the memory estimate is wrong {at}",
+        )
         if not access.policy or access.phase not in ("settled", "frozen"):
             return
         tenant = tree.tenants.by_name[NAME]
-        require((tenant.znodes, tenant.data_bytes) == usage(tree.nodes, TOP), "T4", f"the tenant's usage is wrong {at}")
+        require(
+            (tenant.znodes, tenant.data_bytes) == usage(tree.nodes, TOP),
+            "usage is counted",
+            f"the tenant's usage is wrong {at}",
+        )
         if (stats := tree.nodes.get(QUOTA + b"/zookeeper_stats")) is not None:
             is_right = data_of(stats) == b"count=%d,bytes=%d" % usage(tree.nodes, INNER)
-            require(is_right, "T4", f"the quota's usage is {data_of(stats)!r} {at}")
+            require(is_right, "usage is counted", f"the quota's usage is {data_of(stats)!r} {at}")

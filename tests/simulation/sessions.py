@@ -54,7 +54,7 @@ class SessionWitness:
             self.touched(session_id, server.number)
 
     def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
-        """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked (X8).
+        """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked.
 
         So the leader of that term must have heard of the session since, whether or not the client falls silent now.
         """
@@ -68,12 +68,16 @@ class SessionWitness:
         if (live := leader.member.sessions.get(session_id)) is not None:
             early_s = asked_s - live.heard_ms / 1000 / leader.rate
             text = f"the leader last heard of session {session_id:x} {early_s:.3f} s before a read that is answered"
-            require(early_s < CLOCK_S, "X8", text)
+            require(early_s < CLOCK_S, "full session timeout", text)
 
     def _check_lease(self, session_id: int) -> None:
         if session_id in self._expired_s and not self._simulation.features.moves.cut_short(session_id):
             early_s = self._leased_until_s.get(session_id, 0.0) - self._expired_s[session_id]
-            require(early_s < CLOCK_S, "X8", f"session {session_id:x} expired {early_s:.3f} s before its lease ended")
+            require(
+                early_s < CLOCK_S,
+                "full session timeout",
+                f"session {session_id:x} expired {early_s:.3f} s before its lease ended",
+            )
 
     def decided(self, machine: Machine, command: bytes) -> None:
         """A member decided to end a session that was silent."""
@@ -84,7 +88,7 @@ class SessionWitness:
     def ended(self, zxid: int, step: Step) -> None:
         """A session ended. If a member decided that, it was right."""
         fault = self._decisions.get(step.command)
-        require(not fault, "X6", f"session {step.result[0]:x} ended at zxid {zxid}: {fault}")
+        require(not fault, "session integrity", f"session {step.result[0]:x} ended at zxid {zxid}: {fault}")
         if fault is not None:
             self._expired_s[step.result[0]] = self._simulation.world.now_s
             self._check_lease(step.result[0])

@@ -1,6 +1,7 @@
 """Local settings that differ between members, and that an operator edits; an edit counts from the next start.
 
-K1  the settings that decide what a command does are those of the term's leader, at every member
+- settings are the leader's: the settings that decide what a command does are those of the term's leader, at every
+  member
 """
 
 from __future__ import annotations
@@ -83,10 +84,18 @@ class Settings:
         config, options = leader.member.config, tree.options
         wanted = config.tree.ttl_nodes, config.tree.enforce_quota, config.limits.children_bytes
         found = options.ttl_nodes, options.enforce_quota, options.children_bytes
-        require(found == wanted, "K1", f"member {leader.number} leads with {wanted}, and {found} is in force")
+        require(
+            found == wanted,
+            "settings are the leader's",
+            f"member {leader.number} leads with {wanted}, and {found} is in force",
+        )
         setting = config.limits.keyspace_bytes
         if tree.level >= Level.ONE_ENGINE:
             limit = keyspace.DEFAULT_LIMIT_BYTES if setting is None else setting or keyspace.NO_LIMIT
-            require(tree.keyspace_limit_bytes == limit, "K1", f"the keyspace limit is not {setting}, the leader's")
+            require(
+                tree.keyspace_limit_bytes == limit,
+                "settings are the leader's",
+                f"the keyspace limit is not {setting}, the leader's",
+            )
         self._simulation.reached["other settings in force"] += self._in_force not in (None, (wanted, setting))
         self._in_force = wanted, setting

@@ -179,7 +179,7 @@ class Simulation:
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S
         while not condition():
-            require(self.world.now_s < deadline_s, "L1", f"no {what} within {RECOVERY_S} s")
+            require(self.world.now_s < deadline_s, "liveness", f"no {what} within {RECOVERY_S} s")
             for _ in range(20):
                 self.world.next()
 
@@ -304,7 +304,7 @@ class Simulation:
 
     def opened(self, session_id: int, password: bytes) -> None:
         """A client got a new session. After a restore it may have a lost one's id, but never its password."""
-        require(password not in self._passwords, "X6", f"two clients can open session {session_id:x}")
+        require(password not in self._passwords, "session integrity", f"two clients can open session {session_id:x}")
         self._passwords.add(password)
         self._order.opened(session_id)
 
@@ -323,31 +323,45 @@ class Simulation:
         session_id = client.session_id
         is_ending = client.wants_to_close or session_id in self.sessions.decided_sessions
         is_gone = session_id in self.reference.ended
-        require(is_gone or is_ending, "X6", f"client {client.number} is told that session {session_id:x} is gone")
+        require(
+            is_gone or is_ending,
+            "session integrity",
+            f"client {client.number} is told that session {session_id:x} is gone",
+        )
 
     def write_answered(self, client: Client, call: Call) -> None:
         if not call.is_done:
             self.reached["refused write"] += 1
             return
         step = self.reference.steps.get(call.zxid)
-        require(step is not None, "X2", f"{call}, which is no command's")
+        require(step is not None, "response matches the log", f"{call}, which is no command's")
         assert step is not None
         session_id, _, _, error, body = step.result
-        require(session_id == client.session_id, "X2", f"{call}, and that is a command of session {session_id:x}")
-        require(asked_in(step) == call.record, "X2", f"{call}, and that was another command")
-        require((error, body) == (call.error, call.body), "X2", f"{call} with {call.body!r}: it was {error} {body!r}")
-        require(call.zxid > call.floor, "R1", f"{call}, and {call.floor} had been seen before it began")
+        require(
+            session_id == client.session_id,
+            "response matches the log",
+            f"{call}, and that is a command of session {session_id:x}",
+        )
+        require(asked_in(step) == call.record, "response matches the log", f"{call}, and that was another command")
+        require(
+            (error, body) == (call.error, call.body),
+            "response matches the log",
+            f"{call} with {call.body!r}: it was {error} {body!r}",
+        )
+        require(call.zxid > call.floor, "linearizability", f"{call}, and {call.floor} had been seen before it began")
         self.visible = max(self.visible, call.zxid)
         if call.op == Op.CREATE and not error and call.flags in _SEQUENTIAL:
             path = Reader(body).ustring() or b""
             name = self.reference.losses_before(call.zxid), path
-            require(name not in self._sequential, "X1", f"{call}: {path.decode()} was given twice")
+            require(name not in self._sequential, "session order", f"{call}: {path.decode()} was given twice")
             self._sequential.add(name)
 
     def read_answered(self, client: Client, call: Call) -> None:
         check_read(call, self.reference.state(call.zxid))
         if not client.is_serializable:
-            require(call.zxid >= call.floor, "R1", f"{call}, and {call.floor} had been seen before it began")
+            require(
+                call.zxid >= call.floor, "linearizability", f"{call}, and {call.floor} had been seen before it began"
+            )
             self.visible = max(self.visible, call.zxid)
             self.reached["read"] += 1
             if call.began_alone:
@@ -591,7 +605,11 @@ class Simulation:
         trees = [machine.tree for machine in self.machines.values() if machine.runs]
         oldest = max(tree.history.oldest for tree in trees)  # each drops its history in its own time
         states = [state(tree, oldest) for tree in trees]
-        require(all(each == states[0] for each in states), "S5", "members that have applied the same differ")
+        require(
+            all(each == states[0] for each in states),
+            "state machine safety",
+            "members that have applied the same differ",
+        )
         self.reached["author checked"] += sum(check_authors(tree, self.reference) for tree in trees)
         self.proxies.check_end(self._running()[0])
         for path in REGISTERS:
@@ -605,7 +623,11 @@ class Simulation:
         for losses, zxid in enumerate((0, *reference.losses)):
             calls = [each for each in self.calls if each.ended is None or reference.losses_before(each.zxid) == losses]
             first = Register.of(reference.state(zxid).nodes.get(path)) if zxid else None
-            require(is_linearizable(operations(calls, path), first), "R1", f"{path.decode()} is not linearizable")
+            require(
+                is_linearizable(operations(calls, path), first),
+                "linearizability",
+                f"{path.decode()} is not linearizable",
+            )
 
 
 _SEQUENTIAL = (CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERAL_SEQUENTIAL)

@@ -1,6 +1,7 @@
 """All disks are slow at once, several election timeouts for each write, and the leader dies.
 
-L3  a leader is elected and stays, the clients' writes are committed, and a transfer of the leadership succeeds
+- progress on slow disks: a leader is elected and stays, the clients' writes are committed, and a transfer of the
+  leadership succeeds
 """
 
 from __future__ import annotations
@@ -59,7 +60,9 @@ class SlowDisks:
     def elected(self) -> Machine:
         self._simulation.let_pass(ELECTION_WRITES * self._write_s, until=self._winner)
         leader = self._winner()
-        require(leader is not None, "L3", f"no leader within {ELECTION_WRITES} writes of the slow disks")
+        require(
+            leader is not None, "progress on slow disks", f"no leader within {ELECTION_WRITES} writes of the slow disks"
+        )
         assert leader is not None
         return leader
 
@@ -74,14 +77,18 @@ class SlowDisks:
         simulation = self._simulation
         term, zxid = leader.replica.term, leader.tree.zxid
         simulation.let_pass(WATCHED_WRITES * self._write_s, until=lambda: not leader.leads)
-        require(leader.leads and leader.replica.term == term, "L3", "the leader does not stay on slow disks")
-        require(leader.tree.zxid > zxid + 1, "L3", "no write is committed on slow disks")
+        require(
+            leader.leads and leader.replica.term == term,
+            "progress on slow disks",
+            "the leader does not stay on slow disks",
+        )
+        require(leader.tree.zxid > zxid + 1, "progress on slow disks", "no write is committed on slow disks")
 
     def transfer(self, leader: Machine, target: Machine) -> None:
         """One request is enough."""
         leader.run(partial(leader.replica.transfer_leadership, target.number))
         self._simulation.let_pass(ELECTION_WRITES * self._write_s, until=lambda: target.leads)
-        require(target.leads, "L3", "a transfer of the leadership fails on slow disks")
+        require(target.leads, "progress on slow disks", "a transfer of the leadership fails on slow disks")
 
     def mend(self) -> None:
         simulation = self._simulation

@@ -148,12 +148,18 @@ class Watcher:
         try:
             answer = await Operations(feed.backend).range(asked, (SUPER,))
         except ApiError as error:
-            require(error.code != "future_revision", "W6", f"{self.name} saw {revision}, and it is in the future")
+            require(
+                error.code != "future_revision",
+                "revisions stay",
+                f"{self.name} saw {revision}, and it is in the future",
+            )
             self.simulation.reached[f"past {error.code}"] += 1
             return
         nodes = self.simulation.reference.steps[revision].state.nodes
         wanted = [item_of(path, node) for path, node in sorted(nodes.items())]
-        require(answer["items"] == wanted, "W8", f"{self.name} reads another tree than that of {revision}")
+        require(
+            answer["items"] == wanted, "past reads agree", f"{self.name} reads another tree than that of {revision}"
+        )
         self.simulation.reached["past read"] += 1
 
     async def _watch_the_future(self, feed: Feed) -> None:
@@ -163,7 +169,9 @@ class Watcher:
             code = "a stream"
         except ApiError as error:
             code = error.code
-        require(code in {"future_revision", *PASSING}, "W7", f"{self.name} watches the future, and gets {code}")
+        require(
+            code in {"future_revision", *PASSING}, "no future start", f"{self.name} watches the future, and gets {code}"
+        )
         self.simulation.reached[code] += 1
 
     def _unblock(self, connection: Connection) -> None:
@@ -189,7 +197,11 @@ class Watcher:
         await feed.backend.fresh()
         if self.connection is not connection or connection.is_broken:
             return
-        require(after <= feed.backend.revision, "W6", f"{self.name} saw {after}, and {feed.backend.revision} is newest")
+        require(
+            after <= feed.backend.revision,
+            "revisions stay",
+            f"{self.name} saw {after}, and {feed.backend.revision} is newest",
+        )
         oldest = feed.backend.history.oldest
         if after < oldest:
             # A short history, or a wall clock that was set on.
@@ -216,14 +228,20 @@ class Watcher:
         if line["type"] == "error":
             code, oldest = line["error"]["code"], line["error"].get("oldest", 0)
             is_gone = code == "compacted" and oldest > self.after
-            require(is_gone or code in PASSING, "W3", f"{self.name} behind {self.after}: {line['error']}")
+            require(
+                is_gone or code in PASSING, "stream stays open", f"{self.name} behind {self.after}: {line['error']}"
+            )
             self.connection = None
             return
         revision = line["revision"]
         if line["type"] == "progress":
-            require(revision >= self.after, "W5", f"{self.name} is told of progress to {revision} behind {self.after}")
+            require(
+                revision >= self.after,
+                "progress order",
+                f"{self.name} is told of progress to {revision} behind {self.after}",
+            )
         else:
-            require(revision > self.after, "W1", f"{self.name} is told of {revision} behind {self.after}")
+            require(revision > self.after, "event order", f"{self.name} is told of {revision} behind {self.after}")
             events = tuple((event["event"], event["key"]) for event in line["events"])
             self.told.append((revision, events))
         self.after = revision
@@ -279,12 +297,16 @@ class StreamSimulation(Simulation):
         for watcher in self.watchers:
             for each in watcher.told:
                 same = everything.setdefault(each[0], each)
-                require(each == same, "W2", f"{watcher.name} was told {each}, and it was {same}")
+                require(each == same, "no lost event", f"{watcher.name} was told {each}, and it was {same}")
         for watcher in self.watchers:
             wanted = [each for each in sorted(everything.values()) if each[0] <= newest and not watcher.lacks(each[0])]
             told = [each for each in watcher.told if each[0] <= newest]
             missed = [each for each in wanted if each not in told][:3]
-            require(told == wanted, "W2", f"{watcher.name} was told {len(told)} of {len(wanted)}; missed {missed}")
+            require(
+                told == wanted,
+                "no lost event",
+                f"{watcher.name} was told {len(told)} of {len(wanted)}; missed {missed}",
+            )
         self.reached["event told"] += sum(len(watcher.told) for watcher in self.watchers)
 
 

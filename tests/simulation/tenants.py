@@ -1,6 +1,6 @@
 """One tenant, which the clients use beside all else. The superuser sets it up, and keeps changing its policy.
 
-T6  no server answers more of the tenant's writes than its rate allows
+- write rate: no server answers more of the tenant's writes than its rate allows
 
 `rules` has the checks of roles and sizes.
 """
@@ -144,4 +144,4 @@ class Tenant:
         for count, sent_s in enumerate(sorted(charged_s, reverse=True), 1):
             took_s = self._simulation.world.now_s - sent_s
             text = f"{process.name} served {count} writes of the tenant in {took_s:.3f} s"
-            require(count <= burst + WRITES_PER_SECOND * took_s, "T6", text)
+            require(count <= burst + WRITES_PER_SECOND * took_s, "write rate", text)

@@ -1,6 +1,6 @@
 """Writes slow down when a checkpoint is behind, all else goes on, and it ends by itself. See `backpressure`.
 
-B3  a follower whose checkpoints fail does not slow down a quorum that does without it
+- quorum is not slowed: a follower whose checkpoints fail does not slow down a quorum that does without it
 """
 
 from __future__ import annotations
@@ -100,7 +100,9 @@ def hang(run, machine):
 def test_one_follower_lags_and_slows_nobody_down(play, hangs):
     def steps(run, catch_up, flood, leader, _other, sick):
         hang(run, sick) if hangs else catch_up.fail(sick)
-        flood(5.0, lambda: require(not leader.replica.has_backpressure, "B3", "writes are slowed down"))
+        flood(
+            5.0, lambda: require(not leader.replica.has_backpressure, "quorum is not slowed", "writes are slowed down")
+        )
         assert sick.replica.last_index < leader.replica.last_index - 50
         assert "checkpoint" in sick.replica.stall
 
@@ -177,7 +179,7 @@ def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
 def test_the_backlog_check_finds_a_log_without_a_bound(play, monkeypatch, part, name, fault, failing):
     monkeypatch.setattr(part, name, fault)
     monkeypatch.setattr(Backpressure, "refuses_entries", False)
-    with pytest.raises(Violation, match="B2"):
+    with pytest.raises(Violation, match="backlog is bounded"):
         play(lambda run, catch_up, flood, *machines: stop_writes(run, catch_up, flood, *machines[failing]))
 
 

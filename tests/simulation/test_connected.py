@@ -53,5 +53,5 @@ def test_a_client_with_serializable_reads_is_disconnected_before_its_session_exp
 def test_the_check_finds_a_client_that_stays_connected_past_its_session(
     tmp_path: Path, bug: str, place: str, obstacle: str
 ) -> None:
-    with planted(bug), pytest.raises(Violation, match="X9"):
+    with planted(bug), pytest.raises(Violation, match="connected session is live"):
         silence(tmp_path, place, obstacle, is_serializable=True)

@@ -1,4 +1,4 @@
-"""Fenced locks in simulated cells: no token behind a greater one (F1), and no holder while another may hold on (F2)."""
+"""Fenced locks in simulated cells: no token behind a greater one, and no holder while another may hold on."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch)
 
 def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks.Queue, "predecessor", lambda *_: None)
-    with pytest.raises(Violation, match="F1|F2"):
+    with pytest.raises(Violation, match="tokens grow|one lock holder"):
         locks.run_seeds(0, SEEDS)
 
 
 def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, grace_s: Tenure(heard_s, 1.5 * timeout_s, grace_s))
-    with pytest.raises(Violation, match="F2"):
+    with pytest.raises(Violation, match="one lock holder"):
         locks.run_seeds(28, 60)  # about one seed in eight shows it, and the first that does ends the run

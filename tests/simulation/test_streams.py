@@ -2,14 +2,14 @@
 
 The properties come from etcd's watch bugs:
 
-    W1  no event twice (17247), none backwards after a partition (15271)
-    W2  none lost on a starved stream (17529), nor when a compaction meets a delete (18089, 19179)
-    W3  no stream ends for a compaction that did not happen
-    W5  progress in order (15220)
-    W6  a revision that was told stays: over a crash in a compaction (17780), in a checkpoint or when a snapshot takes
-        its place (14685), and in a cell of one (14370)
-    W7  no events for a start in the future (20221)
-    W8  a past revision is read alike at all members, or refused (18667)
+- event order: no event twice (17247), none backwards after a partition (15271)
+- no lost event: none lost on a starved stream (17529), nor when a compaction meets a delete (18089, 19179)
+- stream stays open: no stream ends for a compaction that did not happen
+- progress order: progress in order (15220)
+- revisions stay: a revision that was told stays: over a crash in a compaction (17780), in a checkpoint or when a
+  snapshot takes its place (14685), and in a cell of one (14370)
+- no future start: no events for a start in the future (20221)
+- past reads agree: a past revision is read alike at all members, or refused (18667)
 """
 
 from __future__ import annotations
@@ -59,5 +59,5 @@ def tell_all_again(stream: WatchStream, group: Group) -> None:
 @pytest.mark.parametrize("planted", [skip_the_history, tell_all_again])
 def test_planted_bugs_are_found(planted: object, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(WatchStream, "_catch_up", planted)
-    with pytest.raises(Violation, match="W1|W2"):
+    with pytest.raises(Violation, match="event order|no lost event"):
         all(map(run, range(SEEDS)))

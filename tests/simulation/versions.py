@@ -3,7 +3,7 @@
 An old member runs today's code, limited to feature level 1. Like znoded 0.1 it recognises its own commands only if
 they come back unchanged, and it cannot open a directory of format 2.
 
-V3  until the operator removes a hold, no tree and no data directory is above the held level
+- level hold: until the operator removes a hold, no tree and no data directory is above the held level
 """
 
 from __future__ import annotations
@@ -88,7 +88,9 @@ class Versions:
             self._simulation.reached["hold removed"] += 1
             for machine in self._simulation.machines.values():
                 level = meta.level if (meta := _meta_of(machine)) else Level.BASE
-                require(level <= HELD_LEVEL, "V3", f"the directory of member {machine.number} is above the hold")
+                require(
+                    level <= HELD_LEVEL, "level hold", f"the directory of member {machine.number} is above the hold"
+                )
         self._holds = False
 
     def _restart_one(self) -> None:
@@ -109,14 +111,22 @@ class Versions:
 
     def frame_arrives(self, machine: Machine, kind: FrameKind, record: FrameRecord) -> None:
         if FRAME_LEVELS.get(kind, Level.BASE) > machine.level:
-            require(False, "V1", f"old member {machine.number} got {record}")
+            require(False, "old members get old formats", f"old member {machine.number} got {record}")
         if isinstance(record, AppendRequest) and any(map(_raises_level, record.entries)):
             is_closed = machine.level == CURRENT and _format_of(machine) != CLUSTER_FORMAT
-            require(is_closed, "V2", f"member {machine.number} got the new level, and an old version can open its log")
+            require(
+                is_closed,
+                "old releases are locked out",
+                f"member {machine.number} got the new level, and an old version can open its log",
+            )
 
     def applied(self, machine: Machine, tree: Tree) -> None:
-        require(tree.level <= machine.level, "V1", f"old member {machine.number} is at level {tree.level}")
-        require(not self._holds or tree.level <= HELD_LEVEL, "V3", f"member {machine.number} is above the hold")
+        require(
+            tree.level <= machine.level,
+            "old members get old formats",
+            f"old member {machine.number} is at level {tree.level}",
+        )
+        require(not self._holds or tree.level <= HELD_LEVEL, "level hold", f"member {machine.number} is above the hold")
 
     def have_risen(self) -> bool:
         return all(machine.tree.level == CURRENT for machine in self._simulation.machines.values() if machine.runs)

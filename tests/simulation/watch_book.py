@@ -3,7 +3,7 @@
 After a reconnect to a member whose history does not reach back, events stand for what lasting watches missed: then it
 has to be told of every znode that it must look at again.
 
-No event of a znode reaches a client without a role for it (T1). While it has none, its watches there may be used up or
+No event of a znode reaches a client without a role for it. While it has none, its watches there may be used up or
 dropped silently, so they promise nothing until they are set anew.
 """
 
@@ -83,33 +83,35 @@ class WatchBook:
         """A notification came, behind a reply of the zxid `last_reply` on the same connection."""
         text = f"{self._name} is told of event {event_type} of {path.decode()} at zxid {zxid}"
         watches = self._interested(event_type, path)
-        require(bool(watches), "X7", f"{text}, and does not watch for it")
+        require(bool(watches), "watch delivery", f"{text}, and does not watch for it")
         verdicts = self._read_verdicts(path, zxid - 1 if zxid > 0 else self._rearmed_from or 0, self._reference.last)
-        require(True in verdicts, "T1", f"{text}, and has no role for it")
+        require(True in verdicts, "tenant roles", f"{text}, and has no role for it")
         if zxid > 0:
             steps = self._reference.steps
             events = [(each, where) for each, where, _ in steps[zxid].events] if zxid in steps else []
             if self._rearmed_from is not None and zxid in steps:
                 events += self._reference.moved_roots(NAME, zxid)
-            require((event_type, path) in events, "X7", f"{text}, and there was none")
+            require((event_type, path) in events, "watch delivery", f"{text}, and there was none")
             count = events.count((event_type, path))
-            require(self._received[zxid, event_type, path] < count, "X7", f"{text} more than {count} times")
-            require(zxid >= self._newest_event, "X7", f"{text} behind one of {self._newest_event}")
+            require(self._received[zxid, event_type, path] < count, "watch delivery", f"{text} more than {count} times")
+            require(zxid >= self._newest_event, "watch delivery", f"{text} behind one of {self._newest_event}")
             self._newest_event = zxid
             after = self._rearmed_from if self._rearmed_from is not None else last_reply
-            require(zxid > after, "X7", f"{text} behind a reply of {after}")
-            require(any(self._armed[watch] < zxid for watch in watches), "X7", f"{text}, and watched only later")
+            require(zxid > after, "watch delivery", f"{text} behind a reply of {after}")
+            require(
+                any(self._armed[watch] < zxid for watch in watches), "watch delivery", f"{text}, and watched only later"
+            )
             self._received[zxid, event_type, path] += 1
         else:
             since = self._rearmed_from
-            require(since is not None, "X7", f"{text}, and sets no watches again")
+            require(since is not None, "watch delivery", f"{text}, and sets no watches again")
             assert since is not None
             missed = self._reference.changes_between(path, since, self._reference.last)
             was_hidden = any(self._was_hidden(path, self._set_at[watch], self._reference.last) for watch in watches)
             if not missed and not was_hidden and not self._reference.has_loss_between(since, self._reference.last):
                 text = f"{text}, and nothing happened after {since}"
                 is_maybe_gone = event_type == DELETED and any(kind in LASTING for kind, _ in watches)
-                require(is_maybe_gone, "X7", text)
+                require(is_maybe_gone, "watch delivery", text)
                 self._unfounded[path] = text
             self._made_up.add(path)
         for watch in watches:
@@ -132,18 +134,24 @@ class WatchBook:
         self._rearmed_from = None
         nodes = self._reference.state(zxid).nodes
         for path, text in self._unfounded.items():
-            require(oldest > after and path not in nodes, "X7", f"{text}, where the history begins at {oldest}")
+            require(
+                oldest > after and path not in nodes, "watch delivery", f"{text}, where the history begins at {oldest}"
+            )
         sure = [
             (kind, path) for kind, path in self._armed if not self._was_hidden(path, self._set_at[kind, path], zxid)
         ]
         if self._reference.has_loss_between(after, zxid):
             for kind, path in sure:
                 has_fired = kind is WatchKind.EXIST or (kind in LASTING and path in self._made_up)
-                require(has_fired, "X7", f"writes were lost, and {self._name}'s watch of {path.decode()} does not fire")
+                require(
+                    has_fired,
+                    "watch delivery",
+                    f"writes were lost, and {self._name}'s watch of {path.decode()} does not fire",
+                )
             after = zxid
         for kind, path in sure:
             if kind is WatchKind.EXIST:
-                require(path not in nodes, "X7", f"{self._name} is not told that {path.decode()} exists")
+                require(path not in nodes, "watch delivery", f"{self._name} is not told that {path.decode()} exists")
                 self._armed[kind, path] = zxid
             elif kind in LASTING:
                 self._armed[kind, path] = after
@@ -169,7 +177,7 @@ class WatchBook:
                     continue
                 is_told = kind in LASTING and not has_history and self._is_told_of(path, where, until)
                 text = f"{self._name} has a reply of {until} and its {kind.value} watch was not told of event"
-                require(is_told, "X7", f"{text} {event_type} of {path.decode()} at zxid {zxid}")
+                require(is_told, "watch delivery", f"{text} {event_type} of {path.decode()} at zxid {zxid}")
 
     def _was_hidden(self, path: bytes, first: int, last: int) -> bool:
         return False in self._read_verdicts(path, first, last)

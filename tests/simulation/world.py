@@ -71,7 +71,7 @@ class World:
         self.digest.update(event.label.encode())
         event.call()
         require(not self.fault, "fault", self.fault)
-        require(self.event_count < EVENTS_LIMIT, "L1", "it comes to no end")
+        require(self.event_count < EVENTS_LIMIT, "liveness", "it comes to no end")
 
     def note(self, text: str, data: bytes = b"") -> None:
         """Put down what happened; `data` counts for the run's digest, and is not shown."""

@@ -1,4 +1,4 @@
-"""Each write takes effect at most once, and a session's writes in the order in which its client sent them (X1)."""
+"""Each write takes effect at most once, and a session's writes in the order in which its client sent them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,9 @@ class WriteOrder:
 
     def attached(self, session_id: int, line: Line) -> None:
         hold = session_id, line.connection.attach
-        require(hold not in self._sent, "X1", f"two connections have session {hold[0]:x} under attach {hold[1]}")
+        require(
+            hold not in self._sent, "session order", f"two connections have session {hold[0]:x} under attach {hold[1]}"
+        )
         self._sent[hold] = self._sent_of_line[line] = Sent()
 
     def sent(self, line: Line, ordinal: int, call: Call) -> None:
@@ -59,7 +61,9 @@ class WriteOrder:
         """A command of a client takes effect: the next one that was sent, or those before it never will."""
         session_id, attach, sequence, _, _ = step.result
         if step.op == TXN:  # of the session in which the native API writes
-            require((session_id, attach, sequence) not in self._txns, "X1", f"a second copy of a txn at {zxid}")
+            require(
+                (session_id, attach, sequence) not in self._txns, "session order", f"a second copy of a txn at {zxid}"
+            )
             self._txns.add((session_id, attach, sequence))
             return
         if step.op in _OF_OPERATORS and all(each != session_id for each, _ in self._sent):
@@ -69,11 +73,15 @@ class WriteOrder:
             ordinal, call = sent.calls[place]
             if call.record == asked_in(step):
                 last = self._last_ordinal.get(session_id, 0)
-                require(ordinal > last, "X1", f"{call} at {zxid}: write {ordinal} behind write {last}")
+                require(ordinal > last, "session order", f"{call} at {zxid}: write {ordinal} behind write {last}")
                 self._last_ordinal[session_id] = ordinal
                 sent.admitted = place + 1
                 return
-        require(False, "X1", f"nobody sent command {sequence} of attach {attach} of session {session_id:x} at {zxid}")
+        require(
+            False,
+            "session order",
+            f"nobody sent command {sequence} of attach {attach} of session {session_id:x} at {zxid}",
+        )
 
 
 def asked_in(step: Step) -> bytes:

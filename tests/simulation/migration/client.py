@@ -49,7 +49,7 @@ class DataWatches:
     def read(self, call: Call) -> None:
         mzxid = 0 if call.error else mzxid_of(call.body)
         is_told = self.armed.get(call.path, mzxid) == mzxid or self._client.simulation.has_lost_writes
-        require(is_told, "X7", f"{call}: it sees a change before its watch has fired")
+        require(is_told, "watch delivery", f"{call}: it sees a change before its watch has fired")
         if call.watch and mzxid and not self._client.is_at_zookeeper:
             self.armed[call.path] = mzxid
 

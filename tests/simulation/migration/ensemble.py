@@ -253,7 +253,7 @@ class Ensemble:
     ) -> None:
         """Every record that the clients here write is another, but for deletes."""
         if op in (Op.CREATE, Op.SET_DATA, Op.MULTI) and record != PLACEHOLDER and isinstance(owner, Learner):
-            require((session, record) not in self._forwarded, "M3", f"{record!r} is forwarded twice")
+            require((session, record) not in self._forwarded, "exactly-once writes", f"{record!r} is forwarded twice")
             self._forwarded.add((session, record))
         if op == Op.CREATE_SESSION:
             self.revalidate(session, owner)

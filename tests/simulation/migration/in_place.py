@@ -1,10 +1,11 @@
-"""`znoded migrate run` on three simulated machines, and its `--undo` from any moment. Beside M0 to M7:
+"""`znoded migrate run` on three simulated machines, and its `--undo` from any moment. It adds these invariants:
 
-M8  a ZooKeeper server is stopped only while the others take part; no command gives up unless a step has failed; and
-    when the commands are repeated, every run ends with all machines migrated, or all undone
-M9  whatever files are put back, no ZooKeeper starts after its fence but from the export of the present freeze; and the
-    cluster thaws only when every export is fenced, and none has taken a write
-M10 where nothing else goes wrong, a command that fails leaves the client port with an owner, and the cluster not frozen
+- orderly takeover: a ZooKeeper server is stopped only while the others take part; no command gives up unless a step has
+  failed; and when the commands are repeated, every run ends with all machines migrated, or all undone
+- ZooKeeper stays fenced: whatever files are put back, no ZooKeeper starts after its fence but from the export of the
+  present freeze; and the cluster thaws only when every export is fenced, and none has taken a write
+- failure leaves service up: where nothing else goes wrong, a command that fails leaves the client port with an owner,
+  and the cluster not frozen
 
 Two things are left out, because no file can stop them: a start with the original zoo.cfg between the cutover and that
 machine's fence, and an emptied `version-2` on more than one machine.
@@ -125,10 +126,14 @@ class InPlaceSimulation(MigrationSimulation):
         super()._moved_on(tree)
         if was_frozen and self.phase is Phase.OWN:
             self.reached["thaw"] += 1
-            require(self.ensemble.log[-1].zxid <= zxid, "M9", "the cluster thaws, and ZooKeeper has taken a write")
+            require(
+                self.ensemble.log[-1].zxid <= zxid,
+                "ZooKeeper stays fenced",
+                "the cluster thaws, and ZooKeeper has taken a write",
+            )
             for each in (site.zookeeper for site in self.sites):
                 is_safe = each.listens is Listens.NOWHERE and (each.is_fenced or each.is_wiped)
-                require(is_safe, "M9", f"the cluster thaws, and {each.number} can serve")
+                require(is_safe, "ZooKeeper stays fenced", f"the cluster thaws, and {each.number} can serve")
 
     # ---- the operator
 
@@ -210,7 +215,7 @@ class InPlaceSimulation(MigrationSimulation):
         deadline_s = self.world.now_s + RECOVERY_S
         while not is_done():
             texts = [site.step.text for site in self.sites]
-            require(self.world.now_s < deadline_s, "L1", f"{what} does not come: {texts}")
+            require(self.world.now_s < deadline_s, "liveness", f"{what} does not come: {texts}")
             self._tidy()
             self.let_pass(0.2, is_done)
 
@@ -219,14 +224,16 @@ class InPlaceSimulation(MigrationSimulation):
             old = site.zookeeper
             is_fenced = old.listens is Listens.NOWHERE and (old.is_fenced or old.is_wiped) and old.data is None
             is_fenced = is_fenced and site.machine.has_ports
-            require(is_fenced and self.phase is Phase.OWN, "M8", f"{site.server} is done, and is not migrated")
-        require(not self.migration.stray_writes, "M8", "ZooKeeper took a write after the cutover")
+            require(
+                is_fenced and self.phase is Phase.OWN, "orderly takeover", f"{site.server} is done, and is not migrated"
+            )
+        require(not self.migration.stray_writes, "orderly takeover", "ZooKeeper took a write after the cutover")
 
     def _check_undone(self) -> None:
         for site in self.sites:
             old = site.zookeeper
             is_back = old.listens is Listens.PUBLIC and old.text is Text.ORIGINAL and old.has_myid and not old.is_fenced
-            require(is_back, "M8", f"{site.server} has left, and ZooKeeper is not as it was")
+            require(is_back, "orderly takeover", f"{site.server} has left, and ZooKeeper is not as it was")
 
     def _finish(self) -> None:
         if not self.is_undone:

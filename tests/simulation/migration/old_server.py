@@ -56,7 +56,9 @@ class OldServer:
         self.is_wiped = False
 
     def replace_data(self, data: Store | None) -> None:
-        require(self.listens is Listens.NOWHERE, "M8", f"the data of {self.number} is replaced while it runs")
+        require(
+            self.listens is Listens.NOWHERE, "orderly takeover", f"the data of {self.number} is replaced while it runs"
+        )
         self.data, self._logged_zxid = data, 0
 
     def stop(self) -> None:
@@ -75,11 +77,15 @@ class OldServer:
             simulation.reached["exempt: a start between the cutover and the fence"] += 1
             return
         is_late = simulation.phase is Phase.OWN and (is_public or self.was_fenced)
-        require(not is_late, "M9", f"{self.number} starts after the cutover")
-        require(self.data is not None, "M9", f"{self.number} starts without data")
+        require(not is_late, "ZooKeeper stays fenced", f"{self.number} starts after the cutover")
+        require(self.data is not None, "ZooKeeper stays fenced", f"{self.number} starts without data")
         if self.data.zxid != simulation.data.zxid:
             is_current = not ensemble.joined_s and self.data.zxid == simulation.migration.legacy_zxid
-            require(is_current and simulation.phase is Phase.FROZEN, "M9", f"{self.number} starts from other data")
+            require(
+                is_current and simulation.phase is Phase.FROZEN,
+                "ZooKeeper stays fenced",
+                f"{self.number} starts from other data",
+            )
             simulation.data = self.data
             ensemble.load(self.data)
         (ensemble.with_client_ports.add if is_public else ensemble.with_client_ports.discard)(self.number)

@@ -65,7 +65,11 @@ class Learner(Line):
             kind, zxid, body = Kind(reader.int()), reader.long(), reader.buffer() or b""
             for _ in range(2 * max(0, reader.int())):
                 reader.buffer()
-            require(self.has_acknowledged or kind is self._expected, "M0", f"{kind.name}, not {self._expected.name}")
+            require(
+                self.has_acknowledged or kind is self._expected,
+                "learner protocol",
+                f"{kind.name}, not {self._expected.name}",
+            )
             self._packet(kind, zxid, Reader(body))
 
     def _packet(self, kind: Kind, zxid: int, body: Reader) -> None:
@@ -77,7 +81,7 @@ class Learner(Line):
             self._expected = Kind.ACK
             self._sync(zxid)
         elif kind is Kind.ACK:
-            require(zxid == ensemble.epoch << 32, "M0", f"an observer acknowledges {zxid:#x}")
+            require(zxid == ensemble.epoch << 32, "learner protocol", f"an observer acknowledges {zxid:#x}")
             if not self.has_acknowledged and ensemble.has_quorum:
                 self.tell(Kind.UPTODATE, -1)
             self.has_acknowledged = True
@@ -88,7 +92,7 @@ class Learner(Line):
             session = body.long()
             self.tell(Kind.REVALIDATE, -1, i8(session) + bytes([ensemble.revalidate(session, self)]))
         else:
-            require(kind is Kind.REQUEST, "M0", f"an observer sends {kind.name}")
+            require(kind is Kind.REQUEST, "learner protocol", f"an observer sends {kind.name}")
             session, cxid, op = body.long(), body.int(), body.int()
             ensemble.propose(self, session, cxid, op, body.data[body.position :])
 

@@ -1,16 +1,19 @@
 """A live migration under simulated trouble, from one seed. What has to hold:
 
-M0  the cell keeps to the learner protocol
-M1  one orderer: while it follows, the cell's tree is one that ZooKeeper committed, and it never goes back by itself
-M2  members that have applied the same entries are the same
-M3  a write is forwarded at most once, takes effect at most once, and an acknowledged one stays
-M4  the cell diverges if ZooKeeper has lost a write that it has, and only then
-M5  no link, no clients: the cell does not go on answering a session that ZooKeeper has ended
-M6  zxids only grow, there and back, and the lock has one holder; no znode's pzxid or count of creates goes back
-M7  a check blocks its step unless it is the one that is waived, and `verify` finds no loss where there is none
-X6  without trouble no session expires, in any step
-and those of every simulation: Raft's, the order of replies, watches (X7), linearizable writes and synced reads (R1),
-and those of proxies (P1 to P4).
+- learner protocol: the cell keeps to the learner protocol
+- one write order: while it follows, the cell's tree is one that ZooKeeper committed, and it never goes
+  back by itself
+- members agree: members that have applied the same entries are the same
+- exactly-once writes: a write is forwarded at most once, takes effect at most once, and an acknowledged one stays
+- divergence is detected: the cell diverges if ZooKeeper has lost a write that it has, and only then
+- no link, no clients: the cell does not go on answering a session that ZooKeeper has ended
+- counters grow: zxids only grow, there and back; no znode's pzxid or count of creates goes back
+- one lock holder: no client takes the lock while another holds it
+- checks block steps: a check blocks its step unless it is the one that is waived, and `verify` finds no loss where
+  there is none
+- session integrity: without trouble no session expires, in any step
+
+The invariants of every simulation hold too: those of Raft, responses, watches, linearizability and proxies.
 """
 
 from __future__ import annotations
@@ -237,7 +240,11 @@ class MigrationSimulation(Simulation):
             return
         self._looked_at[machine.number] = tree, index
         found = tree.zxid, State.of(tree), migration and migration.encode()
-        require(self._states.setdefault(index, found) == found, "M2", f"member {machine.number} differs at {index}")
+        require(
+            self._states.setdefault(index, found) == found,
+            "members agree",
+            f"member {machine.number} differs at {index}",
+        )
         if index > self._index:
             self._index = index
             self._moved_on(tree)
@@ -250,12 +257,12 @@ class MigrationSimulation(Simulation):
         self._check_counts(tree)
         if now is None or now.phase in (Phase.OWN, Phase.FROZEN):
             return
-        require(now.phase is Phase.FOLLOWING or self.has_lost_writes, "M4", now.reason.decode())
+        require(now.phase is Phase.FOLLOWING or self.has_lost_writes, "divergence is detected", now.reason.decode())
         if before is not None and now.legacy_zxid < before.legacy_zxid:
-            require(self.has_lost_writes, "M1", f"the cell goes back from {before.legacy_zxid:#x}")
+            require(self.has_lost_writes, "one write order", f"the cell goes back from {before.legacy_zxid:#x}")
         if now.has_whole_tree:
             store = self.ensemble.committed.get(now.legacy_zxid)
-            require(store is not None, "M1", f"ZooKeeper never committed {now.legacy_zxid:#x}")
+            require(store is not None, "one write order", f"ZooKeeper never committed {now.legacy_zxid:#x}")
             ours = {path: node for path, node in tree.nodes.items() if not path.startswith(b"/zookeeper")}
             theirs = {path: store.served(path) for path in store.nodes if not path.startswith(b"/zookeeper")}
             # Without digests nothing tells of an ephemeral that went while a snapshot was written.
@@ -266,14 +273,22 @@ class MigrationSimulation(Simulation):
                 for path in (QUIET, LOST):
                     ours[path] = theirs[path] = b""
             differing = sorted(path for path in ours.keys() | theirs.keys() if ours.get(path) != theirs.get(path))
-            require(not differing, "M1", f"at {now.legacy_zxid:#x} the cell has other {differing}")
-            require(tree.sessions.keys() == store.sessions.keys(), "M1", f"other sessions at {now.legacy_zxid:#x}")
+            require(not differing, "one write order", f"at {now.legacy_zxid:#x} the cell has other {differing}")
+            require(
+                tree.sessions.keys() == store.sessions.keys(),
+                "one write order",
+                f"other sessions at {now.legacy_zxid:#x}",
+            )
 
     def _check_counts(self, tree: Tree) -> None:
         for path in () if self.has_lost_writes else tree.nodes.keys() & {b"/", *self.ensemble.odd_paths}:
             znode, counts = (path, czxid_of(tree.nodes[path])), (tree.created.get(path, 0), pzxid_of(tree.nodes[path]))
             before = self._counts.get(znode, counts)
-            require(min(map(sub, counts, before)) >= 0, "M6", f"{path.decode()} goes back from {before} to {counts}")
+            require(
+                min(map(sub, counts, before)) >= 0,
+                "counters grow",
+                f"{path.decode()} goes back from {before} to {counts}",
+            )
             self._counts[znode] = counts
 
     # ---- what clients see
@@ -299,13 +314,19 @@ class MigrationSimulation(Simulation):
 
     def _expires(self, session: int) -> None:
         is_used = any(client.session_id == session for client in self.clients) and session not in self._ended
-        require(self.has_trouble or self.has_lost_writes or not is_used, "X6", f"session {session:x} expires")
+        require(
+            self.has_trouble or self.has_lost_writes or not is_used, "session integrity", f"session {session:x} expires"
+        )
         self._ended.add(session)
 
     def told_expired(self, client: Client) -> None:
         self.reached["expired"] += 1
         is_gone = client.session_id in self._ended or client.session_id in self.ensemble.closed_s
-        require(is_gone or self.has_lost_writes, "X6", f"client {client.number} is told that its session is gone")
+        require(
+            is_gone or self.has_lost_writes,
+            "session integrity",
+            f"client {client.number} is told that its session is gone",
+        )
 
     def answered(self, client: MovingClient, call: Call, asked_s: float) -> None:
         if self.has_lost_writes:
@@ -316,23 +337,29 @@ class MigrationSimulation(Simulation):
             and call.zxid >> 32 <= self.ensemble.epoch
             and client.session_id in self._ended
         ):
-            require(asked_s - closed_s < NOTICE_S, "M5", f"{call}, {asked_s - closed_s:.1f} s after its session ended")
+            require(
+                asked_s - closed_s < NOTICE_S,
+                "no link, no clients",
+                f"{call}, {asked_s - closed_s:.1f} s after its session ended",
+            )
         if call.is_write or call.op == Op.SYNC:
             is_later = call.zxid > call.floor if call.is_write else call.zxid >= call.floor
-            require(is_later, "M6", f"{call}, and {call.floor} had been seen before it began")
+            require(is_later, "counters grow", f"{call}, and {call.floor} had been seen before it began")
             self.visible = max(self.visible, call.zxid)
         if call.op == Op.CREATE and call.path.startswith(JOURNAL):
-            require(call.error != ErrorCode.NODE_EXISTS, "M3", f"{call}: it was made twice")
+            require(call.error != ErrorCode.NODE_EXISTS, "exactly-once writes", f"{call}: it was made twice")
         if call.op == Op.CREATE and call.path == LOCK and not call.error:
             self.reached["lock taken"] += 1
             for other in self.clients:
                 holds = 0 < other.token < call.zxid and other.session_id not in self._ended and other is not client
-                require(not holds, "M6", f"{call}, and client {other.number} holds it")
+                require(not holds, "one lock holder", f"{call}, and client {other.number} holds it")
 
     def _check_end(self) -> None:
         trees = [machine.tree for machine in self.machines.values()]
         oldest = max(tree.history.oldest for tree in trees)
-        require(all(state(tree, oldest) == state(trees[0], oldest) for tree in trees), "M2", "the members differ")
+        require(
+            all(state(tree, oldest) == state(trees[0], oldest) for tree in trees), "members agree", "the members differ"
+        )
         self.proxies.check_end(self.machines[1])
         self._check_history({path: czxid_of(node) for path, node in trees[0].nodes.items()})
 
@@ -341,8 +368,10 @@ class MigrationSimulation(Simulation):
         if self.has_lost_writes:
             return
         for path in REGISTERS:
-            require(is_linearizable(operations(self.calls, path)), "R1", f"{path.decode()} is not linearizable")
+            require(
+                is_linearizable(operations(self.calls, path)), "linearizability", f"{path.decode()} is not linearizable"
+            )
         for call in self.calls:
             if call.path.startswith(JOURNAL) and call.is_done and not call.error:
-                require(czxids.get(call.path) == call.zxid, "M3", f"{call}, and it is lost")
+                require(czxids.get(call.path) == call.zxid, "exactly-once writes", f"{call}, and it is lost")
                 self.reached["acknowledged and kept"] += 1

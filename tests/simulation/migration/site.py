@@ -218,10 +218,18 @@ class Site:
             self._repeat_soon()
             return
         is_overruled = self._simulation.is_undone and not self.is_undo
-        require(step.action is not Action.GIVE_UP or is_overruled, "M8", f"{self.server} gives up: {step.text}")
+        require(
+            step.action is not Action.GIVE_UP or is_overruled,
+            "orderly takeover",
+            f"{self.server} gives up: {step.text}",
+        )
         self.ending = step.action
         if step.action is Action.LEAVE:
-            require(not self.machine.has_ports, "M8", f"the member at {self.server} leaves with the client port")
+            require(
+                not self.machine.has_ports,
+                "orderly takeover",
+                f"the member at {self.server} leaves with the client port",
+            )
             self.machine.is_enabled = False
             self.machine.end()
 
@@ -232,9 +240,13 @@ class Site:
             return
         has_owner = self.machine.has_ports or self.zookeeper.listens is Listens.PUBLIC
         is_excused = Action.TAKE_PORTS in self._failed or Action.RELEASE_PORTS in self._failed
-        require(has_owner or is_excused, "M10", f"nobody has the client port of {self.server}")
+        require(has_owner or is_excused, "failure leaves service up", f"nobody has the client port of {self.server}")
         if cluster and cluster.phase == "frozen" and not simulation.reached["STOP_ZOOKEEPER fails"]:
-            require(steps.freeze_of(cluster.board) is Freeze.SERVED, "M10", f"{self.server} leaves the cluster frozen")
+            require(
+                steps.freeze_of(cluster.board) is Freeze.SERVED,
+                "failure leaves service up",
+                f"{self.server} leaves the cluster frozen",
+            )
 
     # ---- effects
 
@@ -313,7 +325,9 @@ class Site:
         others = [each for each in self._simulation.sites if each is not self]
         absent = [each.server for each in others if not each.zookeeper.takes_part and each.went_down_s < self._looked_s]
         is_needed = self.zookeeper.takes_part and cluster.phase == "following"
-        require(not (is_needed and absent), "M8", f"{self.server} is stopped, and {absent} do not take part")
+        require(
+            not (is_needed and absent), "orderly takeover", f"{self.server} is stopped, and {absent} do not take part"
+        )
         self.zookeeper.stop()
 
     def _restart_zookeeper(self, cluster: steps.Cluster) -> Waits:

@@ -83,7 +83,11 @@ class Operator:
             self._ask(partial(Control.cutover, waive=set(Check) - SEE_PORTS))
             simulation.let_pass(0.5)
             simulation.let_pass(RECOVERY_S, lambda: not self._is_busy() or simulation.calm_down())
-            require(simulation.phase is Phase.FOLLOWING, "M7", "a cutover while the old client ports are open")
+            require(
+                simulation.phase is Phase.FOLLOWING,
+                "checks block steps",
+                "a cutover while the old client ports are open",
+            )
             simulation.reached["other checks waived"] += 1
         ensemble.set_client_ports(False)
         if not simulation.has_trouble:
@@ -93,7 +97,7 @@ class Operator:
         self._step("cutover", lambda: simulation.phase is Phase.OWN, cutover, self._strike_at_the_marker)
         simulation.reached["sessions waived"] += bool(waived)
         self._dwell()
-        require(not simulation.migration.stray_writes, "M1", "an alarm, and nobody wrote at ZooKeeper")
+        require(not simulation.migration.stray_writes, "one write order", "an alarm, and nobody wrote at ZooKeeper")
         if self._world.odds(0.3):
             self._write_at_zookeeper(b"/stray%d" % ensemble.epoch)
             self._step("alarm", lambda: simulation.migration.stray_writes > 0)
@@ -107,7 +111,7 @@ class Operator:
             verdict = await control.verify()
             for check, text in verdict.problems:
                 is_right = "not compared" in text or f"less creates below {shown(EMPTIED)}" in text
-                require(is_right or check not in (Check.DIGEST, Check.OLD_SERVERS), "M7", text)
+                require(is_right or check not in (Check.DIGEST, Check.OLD_SERVERS), "checks block steps", text)
             if all(f"old server {number} was compared" in verdict.notes for number in NUMBERS):
                 compared.append(True)
             self._simulation.reached["harmless difference"] += any("no write is lost" in each for each in verdict.notes)
@@ -150,7 +154,7 @@ class Operator:
             self._ensemble.cut(number)
         simulation.let_pass(OUTAGE_S)
         served = [client.number for client in simulation.clients if client.is_connected and not client.is_at_zookeeper]
-        require(not served, "M5", f"the cell has no link, and serves the clients {served}")
+        require(not served, "no link, no clients", f"the cell has no link, and serves the clients {served}")
         self._ensemble.cut_off.clear()
         self._step("follow after an outage", self._is_following)
 
@@ -170,7 +174,7 @@ class Operator:
         self._step("diverge", lambda: simulation.phase is Phase.DIVERGED)
         ensemble.set_client_ports(True)
         self._dwell()
-        require(simulation.phase is Phase.DIVERGED, "M4", "the cell goes on by itself")
+        require(simulation.phase is Phase.DIVERGED, "divergence is detected", "the cell goes on by itself")
         keeps_ours = self._world.odds(0.5)
         if keeps_ours:
             ensemble.stop()
@@ -180,7 +184,11 @@ class Operator:
             self._step("discard", lambda: simulation.phase is Phase.FOLLOWING, partial(Control.follow, discard=True))
             self._step("follow again", self._is_following)
         newest = max((each.tree for each in simulation.machines.values()), key=lambda tree: tree.zxid - tree.base)
-        require((LOST in newest.nodes) == keeps_ours, "M4", "the cell does not have the data that was chosen")
+        require(
+            (LOST in newest.nodes) == keeps_ours,
+            "divergence is detected",
+            "the cell does not have the data that was chosen",
+        )
         return not keeps_ours
 
     def _write_at_zookeeper(self, path: bytes) -> int:
@@ -221,7 +229,7 @@ class Operator:
         simulation.begin_trouble()
         began_s = world.now_s
         while not is_done() or self._is_busy():
-            require(world.now_s - began_s < RECOVERY_S, "L1", f"the step '{name}' does not succeed")
+            require(world.now_s - began_s < RECOVERY_S, "liveness", f"the step '{name}' does not succeed")
             if world.now_s - began_s > PATIENCE_S:
                 simulation.calm_down()
                 simulation._tidy()

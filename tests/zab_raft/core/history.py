@@ -1,7 +1,7 @@
 """What the simulator remembers, and the invariants that hold over it.
 
 The members know nothing of this. It is looked at after every event, so that a violation is met at the event that made
-it. The ids are those of the requirements: S safety, D durability, M membership, R reads, L liveness.
+it. A violation begins with the name of its invariant.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class History:
 
     def started(self, member: Member) -> None:
         node, disk = member.alive, member.disk
-        require(node.term == disk.hard_state.term, "S7", "a restart changes the term")
+        require(node.term == disk.hard_state.term, "progress is monotonic", "a restart changes the term")
         self.seen[member.id] = Seen(node.term, node.committed_index, node.applied_index)
         self.seen[member.id].last_index = node.last_index
 
@@ -81,54 +81,62 @@ class History:
         stored = disk.hard_state
         if type(message) is VoteRequest and not message.pre_vote:
             self._votes(member, message.term, member.id)
-            require(stored.term >= message.term, "D1", "the own vote is not durable")
-            require(disk.last_index >= message.last_index, "D1", "asked with entries that are not durable")
+            require(stored.term >= message.term, "vote is durable", "the own vote is not durable")
+            require(disk.last_index >= message.last_index, "vote is durable", "asked with entries that are not durable")
         elif type(message) is VoteResponse and message.granted and not message.pre_vote:
             self._votes(member, message.term, message.to)
-            require(stored[:2] == (message.term, message.to) or stored.term > message.term, "D1", message)
+            require(stored[:2] == (message.term, message.to) or stored.term > message.term, "vote is durable", message)
         elif type(message) is AppendResponse:
-            require(stored.term >= message.term, "D2", message)
+            require(stored.term >= message.term, "acknowledged entries are durable", message)
             if not message.rejected and stored.term == message.term:
-                require(disk.last_index >= message.index, "D2", message)
+                require(disk.last_index >= message.index, "acknowledged entries are durable", message)
         elif type(message) is Heartbeat:
             receiver = self._simulation.members[message.to].disk
             # A later term may have taken uncommitted entries, but this is a commit.
-            require(receiver.last_index >= message.commit, "S12", message)
+            require(receiver.last_index >= message.commit, "follower commit is bounded", message)
         elif type(message) is AppendRequest:
-            require(message.commit <= member.alive.committed_index, "S12", message)
+            require(message.commit <= member.alive.committed_index, "follower commit is bounded", message)
 
     def stepped(self, member: Member, message: Message, commit_before: int) -> None:
         if type(message) is AppendRequest and member.alive.committed_index > commit_before:
             last_index = message.previous_index + len(message.entries)
-            require(member.alive.committed_index <= last_index, "S12", "committed beyond the message's last entry")
+            require(
+                member.alive.committed_index <= last_index,
+                "follower commit is bounded",
+                "committed beyond the message's last entry",
+            )
 
     def stored(self, member: Member) -> None:
         """A write became durable."""
         disk = member.disk
-        require(disk.hard_state.commit <= disk.last_index, "D5", f"{disk.hard_state} ends at {disk.last_index}")
+        require(
+            disk.hard_state.commit <= disk.last_index,
+            "stored log is consistent",
+            f"{disk.hard_state} ends at {disk.last_index}",
+        )
         terms = [disk.snapshot.term] + [entry.term for entry in disk.entries]
-        require(terms == sorted(terms), "D5", f"terms go back: {terms}")
+        require(terms == sorted(terms), "stored log is consistent", f"terms go back: {terms}")
         open_changes = [
             entry.index
             for entry in disk.entries
             if entry.kind is EntryKind.CONFIGURATION and entry.index > disk.hard_state.commit
         ]
-        require(len(open_changes) <= 1, "M6", open_changes)
+        require(len(open_changes) <= 1, "one change at a time", open_changes)
 
     def apply(self, member: Member, entry: Entry, digest: bytes) -> bytes:
         """The member's machine takes an entry; its new digest."""
-        require(self.applied.setdefault(entry.index, entry) == entry, "S5", entry)
-        require(member.disk.term(entry.index) == entry.term, "D9", f"{entry} is not durable")
-        require(self.digests[entry.index - 1] == digest, "S5", "another state came before")
+        require(self.applied.setdefault(entry.index, entry) == entry, "state machine safety", entry)
+        require(member.disk.term(entry.index) == entry.term, "applied entries are durable", f"{entry} is not durable")
+        require(self.digests[entry.index - 1] == digest, "state machine safety", "another state came before")
         after = hashlib.blake2b(digest + repr(entry).encode(), digest_size=8).digest()
-        require(self.digests.setdefault(entry.index, after) == after, "S5", entry)
+        require(self.digests.setdefault(entry.index, after) == after, "state machine safety", entry)
         return after
 
     def client_saw(self, index: int) -> None:
         self.visible = max(self.visible, index)
 
     def read_served(self, floor: int, index: int) -> None:
-        require(index >= floor, "R1", f"a read sees {index}, before it began {floor} had been seen")
+        require(index >= floor, "linearizability", f"a read sees {index}, before it began {floor} had been seen")
         self.client_saw(index)
 
     # What holds of a member after every event
@@ -139,16 +147,24 @@ class History:
             return
         seen = self.seen[member.id]
         log, term = node.raft.log, node.term
-        require(term >= seen.term, "S7", "the term goes back")
-        require(node.committed_index >= seen.commit, "S7", "the commit goes back")
-        require(node.applied_index >= seen.applied, "S7", "the applied index goes back")
-        require(node.applied_index <= node.committed_index <= node.last_index, "S7", "applied, committed, last")
+        require(term >= seen.term, "progress is monotonic", "the term goes back")
+        require(node.committed_index >= seen.commit, "progress is monotonic", "the commit goes back")
+        require(node.applied_index >= seen.applied, "progress is monotonic", "the applied index goes back")
+        require(
+            node.applied_index <= node.committed_index <= node.last_index,
+            "progress is monotonic",
+            "applied, committed, last",
+        )
         self._check_log(member, seen)
         for index in range(max(seen.commit + 1, log.first_index), node.committed_index + 1):
             entry_term = log.term(index)
-            require(entry_term is not None, "S8", index)
+            require(entry_term is not None, "only conflicts are truncated", index)
             known = self.committed.setdefault(index, (entry_term or 0, term))
-            require(known[0] == entry_term, "S4", f"{index} is committed of term {known[0]} and {entry_term}")
+            require(
+                known[0] == entry_term,
+                "leader completeness",
+                f"{index} is committed of term {known[0]} and {entry_term}",
+            )
         self._check_configuration(member)
         if node.role is not seen.role or term > seen.term:
             self._check_role(member, seen)
@@ -163,19 +179,27 @@ class History:
         previous_term = log.term(unstable.offset - 1)
         for entry in unstable.entries:
             known = self.entries.setdefault((entry.index, entry.term), (entry, previous_term))
-            require(known[0] == entry, "S3", entry)
-            require(None in (previous_term, known[1]) or known[1] == previous_term, "S3", entry)
+            require(known[0] == entry, "log matching", entry)
+            require(None in (previous_term, known[1]) or known[1] == previous_term, "log matching", entry)
             if entry.index <= node.committed_index and entry.index in self.committed:
-                require(self.committed[entry.index][0] == entry.term, "S8", entry)
+                require(self.committed[entry.index][0] == entry.term, "only conflicts are truncated", entry)
             previous_term = entry.term
         last_index = node.last_index
         if last_index < seen.last_index and unstable.snapshot is None:
-            require(node.role is not Role.LEADER or node.term > seen.term, "S2", "a leader's own log is cut")
+            require(
+                node.role is not Role.LEADER or node.term > seen.term,
+                "leader only appends",
+                "a leader's own log is cut",
+            )
             before = seen.log.get(last_index)
-            require(before is None or before != log.term(last_index), "S8", "matching entries were cut")
+            require(
+                before is None or before != log.term(last_index),
+                "only conflicts are truncated",
+                "matching entries were cut",
+            )
         if node.role is Role.LEADER and seen.role is Role.LEADER and node.term == seen.term:
             for index in range(max(log.first_index, last_index - 8), last_index + 1):
-                require(seen.log.get(index, log.term(index)) == log.term(index), "S2", index)
+                require(seen.log.get(index, log.term(index)) == log.term(index), "leader only appends", index)
         seen.last_index = last_index
         first = max(log.first_index, last_index - 40)
         seen.log = {index: log.term(index) or 0 for index in range(first, last_index + 1)}
@@ -185,43 +209,61 @@ class History:
         node.configuration.check()
         if node.applied_index and node.raft.log.unstable.snapshot is None:
             known = self.configurations.setdefault(node.applied_index, node.configuration)
-            require(known == node.configuration, "M12", f"at {node.applied_index}: {known} and {node.configuration}")
+            require(
+                known == node.configuration,
+                "configuration follows the log",
+                f"at {node.applied_index}: {known} and {node.configuration}",
+            )
 
     def _check_role(self, member: Member, seen: Seen) -> None:
         node = member.alive
         if node.role is Role.FOLLOWER:
             return
-        require(member.id in node.configuration.deciders, "M13", f"{node.role} and no voter")
+        require(member.id in node.configuration.deciders, "only voters campaign", f"{node.role} and no voter")
         if node.role is Role.LEADER:
             before = self.leaders.setdefault(node.term, (member.id, member.process))
-            require(before == (member.id, member.process), "S1", f"{before} and {member.id} lead term {node.term}")
+            require(
+                before == (member.id, member.process),
+                "one leader per term",
+                f"{before} and {member.id} lead term {node.term}",
+            )
             log = node.raft.log
             for index, (entry_term, by_term) in self.committed.items():
                 if by_term < node.term and index >= log.first_index:
-                    require(log.term(index) == entry_term, "S4", f"the leader of {node.term} lacks {index}")
+                    require(
+                        log.term(index) == entry_term, "leader completeness", f"the leader of {node.term} lacks {index}"
+                    )
         elif seen.role is Role.FOLLOWER:
             log = node.raft.log
             open_changes = list(log.changes(log.applied + 1, log.committed + 1))
-            require(not open_changes and log.unstable.snapshot is None, "M5", open_changes)
+            require(
+                not open_changes and log.unstable.snapshot is None, "no campaign with a pending change", open_changes
+            )
 
     def _check_leader(self, member: Member, seen: Seen) -> None:
         node = member.alive
         if seen.role is not Role.LEADER or seen.term != node.term:
             seen.match = {}
-        require(member.id in node.configuration.deciders, "M7", "a removed leader leads")
+        require(member.id in node.configuration.deciders, "removed leader steps down", "a removed leader leads")
         for peer, progress in node.progress.items():
-            require(progress.match_index >= seen.match.get(peer, 0), "S7", f"the match of {peer} goes back")
-            require(progress.match_index < progress.next_index, "S7", f"{peer}: {progress}")
+            require(
+                progress.match_index >= seen.match.get(peer, 0),
+                "progress is monotonic",
+                f"the match of {peer} goes back",
+            )
+            require(progress.match_index < progress.next_index, "progress is monotonic", f"{peer}: {progress}")
             disk = self._simulation.members[peer].disk
             if disk.hard_state.term <= node.term:
-                require(progress.match_index <= disk.last_index, "S11", f"{peer}: {progress}")
+                require(progress.match_index <= disk.last_index, "commit needs a quorum", f"{peer}: {progress}")
             seen.match[peer] = progress.match_index
         if node.committed_index > seen.commit and seen.role is Role.LEADER and seen.term == node.term:
-            require(node.raft.log.term(node.committed_index) == node.term, "S6", node.committed_index)
+            require(
+                node.raft.log.term(node.committed_index) == node.term, "commit only in own term", node.committed_index
+            )
             self._check_quorum(member, node.committed_index)
 
     def _check_quorum(self, member: Member, index: int) -> None:
-        """S11: what was just committed is durable at a quorum of each half."""
+        """What was just committed is durable at a quorum of each half."""
         term = member.alive.raft.log.term(index)
         has = {
             peer.id: peer.disk.snapshot.index >= index or peer.disk.term(index) == term
@@ -229,8 +271,12 @@ class History:
         }
         configuration = member.alive.configuration
         for half in (configuration.voters, configuration.outgoing):
-            require(quorum.vote(half, has) is quorum.VoteResult.WON, "S11", f"{index} at {configuration}")
+            require(
+                quorum.vote(half, has) is quorum.VoteResult.WON, "commit needs a quorum", f"{index} at {configuration}"
+            )
 
     def _votes(self, member: Member, term: int, candidate: int) -> None:
         before = self.votes.setdefault((member.id, term), candidate)
-        require(before == candidate, "S13", f"member {member.id} votes for {before} and {candidate} in {term}")
+        require(
+            before == candidate, "one vote per term", f"member {member.id} votes for {before} and {candidate} in {term}"
+        )

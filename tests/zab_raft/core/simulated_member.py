@@ -78,13 +78,13 @@ class Disk:
             self.snapshot, self.digest, self.entries = ready.snapshot, digest, []
         new = [entry for entry in ready.entries if entry.index > self.snapshot.index]
         if new:
-            require(new[0].index <= self.last_index + 1, "D6", "a gap in the log")
+            require(new[0].index <= self.last_index + 1, "log has no gaps", "a gap in the log")
             del self.entries[new[0].index - self.snapshot.index - 1 :]
             self.entries += new
         self.hard_state = ready.hard_state
 
     def checkpoint(self, snapshot: Snapshot, digest: bytes) -> None:
-        require(snapshot.index <= self.last_index, "D10", "a checkpoint ahead of the log")
+        require(snapshot.index <= self.last_index, "checkpoint is within the log", "a checkpoint ahead of the log")
         del self.entries[: snapshot.index - self.snapshot.index]
         self.snapshot, self.digest = snapshot, digest
 

@@ -99,7 +99,7 @@ class Simulation:
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline = self.now + 60 * self.options.election_ticks * TICK
         while not condition():
-            require(self.now < deadline, "L1", f"no {what} after the trouble ended")
+            require(self.now < deadline, "liveness", f"no {what} after the trouble ended")
             self._next()
 
     def _at(self, delay: int, label: str, event: Callable[[], None]) -> None:
@@ -263,7 +263,9 @@ class Simulation:
     def _apply(self, member: Member) -> None:
         while member.to_apply:
             entry = member.to_apply.popleft()
-            require(entry.index == member.applied + 1, "D20", f"{entry} behind {member.applied}")
+            require(
+                entry.index == member.applied + 1, "entries are applied in order", f"{entry} behind {member.applied}"
+            )
             member.digest = self.history.apply(member, entry, member.digest)
             member.applied = entry.index
             if member.proposals.pop(entry.index, None) == entry.data and entry.kind is EntryKind.COMMAND:
@@ -393,7 +395,11 @@ class Simulation:
             self._checkpoint(member, snapshot)
 
     def _checkpoint(self, member: Member, snapshot: Snapshot) -> None:
-        require(snapshot.index == member.applied, "M12", f"{snapshot} of a machine at {member.applied}")
+        require(
+            snapshot.index == member.applied,
+            "configuration follows the log",
+            f"{snapshot} of a machine at {member.applied}",
+        )
         digest = member.digest
         keep_from = self.chance.randint(max(1, snapshot.index - 10), snapshot.index + 1)
 

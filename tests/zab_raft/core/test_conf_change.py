@@ -59,11 +59,11 @@ def test_a_change_gives_a_sound_configuration_or_is_refused(
         return
     after = changed(before, change)
     after.check()
-    assert after.voters  # M11
+    assert after.voters
     assert after.highest_id >= before.highest_id
-    assert not after.learners & after.deciders  # M9
+    assert not after.learners & after.deciders
     if kind is ChangeKind.SIMPLE:
-        assert len(before.voters ^ after.voters) <= 1  # M1
+        assert len(before.voters ^ after.voters) <= 1
     if kind is ChangeKind.ENTER_JOINT:
         assert after.outgoing == before.voters
 

@@ -76,7 +76,7 @@ def test_nothing_is_applied_before_it_is_durable_here(quick_path: Path) -> None:
     cell.settle()
     cell[1].log_thread.held = True
     written = cell.propose(1, 3)
-    cell.run_until(lambda: set(written) <= set(cell[2].journal.effects))  # L15: a slow leader holds up nobody else
+    cell.run_until(lambda: set(written) <= set(cell[2].journal.effects))  # a slow leader holds up nobody else
     assert not set(written) & set(cell[1].journal.effects)
     cell[1].log_thread.release()
     cell.check()
