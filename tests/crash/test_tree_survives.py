@@ -13,7 +13,7 @@ import pytest
 from tests.crash.recording import Disk, RecordingFiles, note_commits
 from tests.support.codec import CREATE, EPHEMERAL, MULTI, SET_DATA, create_body, multi_body, set_data_body
 from tests.tree.tables import state
-from tests.zab_raft.journal import StandaloneMachine
+from tests.zab_raft.journal import StandaloneMachine, application_of
 from tests.zab_raft.members import standalone_replica
 from tests.zab_raft.pump import PumpReactor
 from znoded.jute.ops import Op
@@ -66,8 +66,8 @@ class TreeMember:
         self.machine = TreeMachine()
         options = StorageOptions(str(data_dir), segment_bytes=4096, checkpoint_interval_ms=INTERVAL_S * 1000)
         self.errors: list[BaseException] = []
-        self.replica = standalone_replica(self.reactor, options, self.machine, self.errors.append, files)
-        self.reactor.result_of(self.replica.start())
+        self.replica = standalone_replica(self.reactor, options, files)
+        self.reactor.result_of(self.replica.start(application_of(self.machine, self.errors.append)))
 
     def write(self, *commands: bytes) -> None:
         for command in commands:

@@ -41,7 +41,7 @@ class FollowingReplica(HandReplica):
 
     @property
     def roster(self) -> Any:
-        return self.application().membership.roster
+        return self.application.membership.roster
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         self.asked.append(then)

@@ -79,7 +79,7 @@ def test_a_read_only_client_is_refused_a_sync_and_served_on(house: FollowersHous
 
 
 def test_a_member_that_is_cut_off_calls_only_those_sessions_expired_that_it_saw_end(house: FollowersHouse) -> None:
-    house.replica.propose([house.member.backend.application().leader.new_term()])
+    house.replica.propose([house.member.backend.application.leader.new_term()])
     living, ended = house.client(), house.client()
     ended.send(close(1))
     house.replica.commit()
@@ -173,7 +173,7 @@ def test_a_state_that_was_read_ahead_is_the_one_that_is_loaded(house: FollowersH
         other.nodes[b"/%d" % number] = other.dirty.nodes[b"/%d" % number] = data
     tables = other.take_changes()
 
-    read_table = house.member.backend.application().machine.read_ahead(
+    read_table = house.member.backend.application.machine.read_ahead(
         lambda table: (item for item in tables.get(table, {}).items() if item[1] is not None)
     )  # type: ignore[arg-type]
     house.member.load(read_table)
@@ -283,7 +283,7 @@ def counters(house: FollowersHouse) -> dict[str, int | float | str]:
 
 
 def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None:
-    house.member.backend.application().membership.bootstrap(configured_roster(house.member.config))
+    house.member.backend.application.membership.bootstrap(configured_roster(house.member.config))
     assert counters(house).items() >= {"peer_state": "following - broadcast", "quorum_size": 3}.items()
     assert "leader_uptime" not in counters(house)
     house.replica.reaches_leader = False
@@ -291,9 +291,9 @@ def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None
 
 
 def test_a_leader_tells_since_when_and_how_large_its_proposals_were(house: FollowersHouse, client: Client) -> None:
-    house.member.backend.application().membership.bootstrap(configured_roster(house.member.config))
+    house.member.backend.application.membership.bootstrap(configured_roster(house.member.config))
     house.replica.leads, house.replica.mode = True, "leader"
-    house.member.backend.application().leader.lead(2)
+    house.member.backend.application.leader.lead(2)
     for _ in range(5):
         house.pass_time(1_000)
     told = counters(house)
@@ -322,4 +322,4 @@ def test_it_is_scheduled_as_a_batch_while_a_crowd_asks(house: FollowersHouse, mo
 
 def test_its_clients_are_counted_by_session(house: FollowersHouse) -> None:
     commands = [encode_command(number, 7 + number % 2, number, number, Op.SET_DATA, b"", b"") for number in range(5)]
-    assert house.member.backend.application().leader.count_clients(commands) == 2
+    assert house.member.backend.application.leader.count_clients(commands) == 2

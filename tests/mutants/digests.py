@@ -15,7 +15,9 @@ MUTANTS = [
         "leader-does-not-wait-for-a-majority", ROUNDS, "(MAJORITY_TIMEOUT_ELECTIONS + 1) * self._election_ticks", "0"
     ),
     Mutant("leader-ignores-its-verdict", ROUNDS, "if self.verdict and self.verdict.term == node.term", "if False"),
-    Mutant("old-verdict-is-forgotten", ROUNDS, " and not (known.verdict and known.verdict.value == self.value)", ""),
+    Mutant(
+        "old-verdict-is-forgotten", ROUNDS, " and not (known.verdict and known.verdict.value == self._status.value)", ""
+    ),
     Mutant("verdict-outlives-its-term", ROUNDS, " and self.verdict.term == node.term", ""),
     Mutant("all-voters-are-repaired-at-once", ROUNDS, "raft_id if is_sent else self._in_repair", "NOBODY"),
     Mutant(

@@ -25,10 +25,10 @@ def whole_digest(tree):
 def compare(net, server, between=lambda: None):
     member = server.member
     index, value = index_of(member.tree), whole_digest(member.tree)
-    member.backend.application().digests.digest_begun(index)
+    member.backend.application.digests.digest_begun(index)
     net.settle()
     between()
-    member.backend.application().digests.digest_settled(index, value)
+    member.backend.application.digests.digest_settled(index, value)
     net.settle()
     return index, value
 
@@ -78,7 +78,7 @@ def test_the_digest_of_a_replaced_copy_is_forgotten(net):
     corrupt(proxy.member.tree)
     index, value = compare(net, server)
     net.wait(1)
-    server.member.backend.application().digests.digest_settled(index, value)
+    server.member.backend.application.digests.digest_settled(index, value)
     net.wait(1)
     assert proxy.member.state.divergences == 1
 

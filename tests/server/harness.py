@@ -42,8 +42,7 @@ class HandReplica:
     required_level = CURRENT
     digests = SimpleNamespace(index=0, value=0, mismatches=0, doubt="")
 
-    def __init__(self, config: Any, reactor: Any, application: Any, on_fatal: Callable[[Exception], None]) -> None:
-        self.application = application
+    def __init__(self, config: Any, reactor: Any) -> None:
         self.bus = PeerBus(lambda: 1, lambda kind: (), lambda *frame: None)
         self._reactor = reactor
         self.timings = Timings(reactor.seconds)
@@ -54,11 +53,12 @@ class HandReplica:
         self.collected: list[bytes] = []
         self._drained: list[tuple[int, Deferred[None]]] = []
 
-    def start(self) -> Deferred[None]:
+    def start(self, application: Any) -> Deferred[None]:
         """There is nothing to recover; a standalone one begins its term."""
+        self.application = application
         if not self.standalone:
             return succeed(None)
-        self.propose(self.application().leader.lead(self.term))
+        self.propose(self.application.leader.lead(self.term))
         return self.drained()
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
@@ -127,7 +127,7 @@ class HandReplica:
         del self.collected[: len(commands)]
         first_index = self._index + 1
         self._index += len(commands)
-        self.application().machine.apply_batch(first_index, commands)
+        self.application.machine.apply_batch(first_index, commands)
         self._tell_drained()
         self._reactor.advance(0)
 

@@ -27,7 +27,7 @@ ANSWER_S = 15.0
 
 def _write(run: Scenario, leader: Machine) -> None:
     index = leader.replica.last_index
-    leader.run(partial(leader.replica.propose, [leader.application().leader.new_term()]))
+    leader.run(partial(leader.replica.propose, [leader.application.leader.new_term()]))
     run._await("commit", lambda: leader.replica.applied_index > index)
 
 

@@ -64,8 +64,13 @@ class ObservedReplica(Replica):
     """Tells with what it begins, and which sessions its member decides to end."""
 
     decided: Callable[[bytes], None]
+    starting: Callable[[Any], None]
     began: Callable[[Node], None]
     looked_at: Callable[[], None]
+
+    def start(self, application: Any) -> Deferred[None]:
+        self.starting(application)
+        return super().start(application)
 
     def _run(self, recovered: Recovered) -> None:
         self.began(recovered.node)
@@ -211,10 +216,6 @@ class Machine:
         config = self.simulation.config_of(self.number)
         reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
         self.member = assemble_member(config, reactor, self.make_replica, self._rejoin)
-        offline = partial(ObservedOfflineTree, self.simulation.clusters, self)
-        self.application().machine.offline = offline  # type: ignore[method-assign]
-        if self.level < CURRENT:
-            self.application().leader.stamp_bytes = 0  # type: ignore[misc]
         self.tree = cast(ObservedTree, self.member.tree)
         self.tree.observe = self._applied
         self.tree.loaded = self._loaded
@@ -237,29 +238,31 @@ class Machine:
         require(self.is_former_member, "O1", f"member {self.number} gives up a raft id that was not removed: {why}")
         self.stop(then=self.start)
 
-    def make_replica(
-        self, config: Config, reactor: Any, application: Any, on_fatal: Callable[[BaseException], None]
-    ) -> ObservedReplica:
+    def make_replica(self, config: Config, reactor: Any) -> ObservedReplica:
         assert self.process is not None
         make_pool = partial(VerifyingPool, self.process, self.disk, self.simulation.features.catch_up.pace)
-        self.application = application
         options = cell_options(config)
         storage = self.simulation.features.backpressure.scaled(options.storage)
         self.replica = ObservedReplica(
             reactor,
             replace(options, storage=storage, log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
-            application,
-            on_fatal,
-            partial(self._make_peers, self.process, config, reactor, application),
+            partial(self._make_peers, self.process, config, reactor),
             self.disk.files,
             cast(Any, partial(self._make_log_thread, self.process)),
             cast(Any, make_pool),
             self.world.random_below,
         )
         self.replica.decided = partial(self.simulation.sessions.decided, self)
+        self.replica.starting = self._adapt
         self.replica.began = self._began
         self.replica.looked_at = self._look
         return self.replica
+
+    def _adapt(self, application: Any) -> None:
+        self.application = application
+        application.machine.offline = partial(ObservedOfflineTree, self.simulation.clusters, self)
+        if self.level < CURRENT:
+            application.leader.stamp_bytes = 0
 
     def _make_peers(self, process: Process, *arguments: Any) -> Any:
         network = self.simulation.network
@@ -494,7 +497,7 @@ class Rehearsal(Machine):
 
     def _look(self, *_: object) -> None: ...
 
-    _began = _durable = _look
+    _adapt = _began = _durable = _look
 
     def serve_briefly(self) -> None:
         self.world = World(self.simulation.seed)

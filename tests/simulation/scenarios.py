@@ -183,9 +183,9 @@ def _damage_at_one_of_two_voters(run: Scenario) -> None:
     """It led, and has entries that the other lacks."""
     leader = run.elect(1)
     run.network.cut((1, 2), (2, 1))
-    leader.run(partial(leader.replica.propose, [leader.application().leader.new_term()]))
+    leader.run(partial(leader.replica.propose, [leader.application.leader.new_term()]))
     run.let_pass(0.1)
-    leader.run(partial(leader.replica.propose, [leader.application().leader.new_term()]))
+    leader.run(partial(leader.replica.propose, [leader.application.leader.new_term()]))
     run.let_pass(0.1)
     run.damage(leader, "repair")
 

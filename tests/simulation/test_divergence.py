@@ -29,7 +29,7 @@ from znoded.tree.proposals import new_session
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of
 from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, Verdict
-from znoded.zab_raft.replica.recovery.digests import Digests
+from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
 
 SESSION = 1 << 56 | 1
 #: A seed whose members all run this version.
@@ -263,7 +263,7 @@ def test_a_leader_stands_by_its_verdict_since_a_member_may_have_acted_on_it(cell
     (leader,), (first, late) = cell.in_role("leader"), cell.in_role("follower")
     late.end()
     diverge(cell, {leader: b"dada"})
-    cell.until(lambda: first.replica.digests._evidence is not None)
+    cell.until(lambda: first.replica._digests._evidence is not None)
     at, value = first.replica.digests.index, first.replica.digests.value
     assert leader.process is not None
     raft_id = leader.replica.roster.raft_id(late.number)
@@ -298,17 +298,17 @@ def test_after_a_change_of_leader_only_the_new_leaders_verdict_counts(cell: Calm
 def test_a_verdict_is_void_if_its_member_is_elected_while_it_keeps_the_evidence(cell: Calm) -> None:
     (old,), (new,) = cell.in_role("leader"), cell.in_role("follower")
     copying: Deferred[str] = Deferred()
-    new.replica.digests._keep_evidence = lambda: copying
+    new.replica._digests._keep_evidence = lambda: copying
     diverge(cell, {new: b"dada"})
-    cell.until(lambda: new.replica.digests._evidence is not None)
+    cell.until(lambda: new.replica._digests._evidence is not None)
     assert old.process is not None
-    new.replica.digests._compute = lambda: None  # its thread is busy
+    new.replica._digests._compute = lambda: None  # its thread is busy
     old.process.run(partial(old.replica.transfer_leadership, new.number))
     cell.until(lambda: cell.leader() is new)
     copying.callback("kept")
     cell.let_pass(5)
     assert not cell.exits
-    new.replica.digests._compute = new.replica._compute_digest
+    new.replica._digests._compute = new.replica._compute_digest
     cell.until(lambda: bool(cell.exits))
     cell.restart_who_exits(b"dada")
     assert (old.number in cell.exits, new.number in cell.exits) == (True, False)
@@ -321,21 +321,22 @@ def test_a_state_that_an_earlier_leader_upheld_is_not_given_up_to_a_late_majorit
     configuration = SimpleNamespace(voters={1, 2, 3}, members={1, 2, 3})
     node = SimpleNamespace(id=1, leader=2, term=1, applied_index=index, configuration=configuration)
     keep_evidence = Mock(return_value=Deferred())
-    digests = Digests(Mock(), Mock(), 10, Mock(), lambda: succeed(own), Mock(), keep_evidence, int, Mock())
+    status = DigestStatus()
+    digests = Digests(status, Mock(), Mock(), 10, Mock(), lambda: succeed(own), Mock(), keep_evidence, int, Mock())
     digests.received(node, 2, DigestRequest(index))
     if was_upheld:
         digests.received(node, 2, Verdict(1, index, own))
     node.term = 2
     for other in 2, 3:
         digests.received(node, other, Digest(index, theirs))
-    assert "differs" in digests.doubt
+    assert "differs" in status.doubt
     assert keep_evidence.called != was_upheld
 
 
 @pytest.mark.parametrize("cell", [2], indirect=True)
 def test_under_a_leader_that_gives_no_verdict_a_member_that_differs_only_stops_serving(cell: Calm) -> None:
     (leader,), (odd,) = cell.in_role("leader"), cell.in_role("follower")
-    leader.replica.digests._decide = lambda *_: None  # as in znoded 0.3
+    leader.replica._digests._decide = lambda *_: None  # as in znoded 0.3
     diverge(cell, {odd: b"dada"})
     cell.until(lambda: cell.alarms() == subjects(odd))
     cell.let_pass(10)
@@ -401,7 +402,7 @@ def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repair
     corrupt(odd.tree, b"/a")
     corrupt(host.tree, b"/a")
     cell.until(lambda: host.member.state.divergences > 0 and not odd.member.feed.has_subscribers)
-    assert (odd.replica.digests._evidence, cell.served()) == (None, {b"data"})
+    assert (odd.replica._digests._evidence, cell.served()) == (None, {b"data"})
     cell.until(lambda: not odd.runs)
     odd.start()
     cell.until(lambda: not host.health.fault and not right.health.fault)
@@ -450,7 +451,7 @@ def test_a_sole_voter_verifies_its_checkpoint_when_a_proxy_differs_and_not_when_
     cell.until(lambda: bool(cell.in_role("observer")))
     if not observer_runs:
         cell.in_role("observer")[0].end()
-    digests, store, verified = leader.replica.digests, leader.replica._store, []
+    digests, store, verified = leader.replica._digests, leader.replica._store, []
     digests._verify = lambda verify=digests._verify: verified.append(True) or verify()
     cell.create(b"/a")
     host = cell.add_proxy(21, leader.number)
@@ -462,4 +463,4 @@ def test_a_sole_voter_verifies_its_checkpoint_when_a_proxy_differs_and_not_when_
     cell.create(b"/a/b")
     cell.let_pass(30)
     assert (host.member.state.divergences, len(verified)) == (1, 1)
-    assert host.member.backend.latest_digest[1] == digests.value
+    assert host.member.backend.latest_digest[1] == leader.replica.digests.value

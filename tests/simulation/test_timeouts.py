@@ -62,7 +62,7 @@ def test_a_fast_candidate_is_elected_by_a_slow_voter(voters):
         disks = SlowDisks(run, 10)
         leader, (slow, *others) = run.leader(), followers(run)
         run.network.cut((leader.number, slow.number))
-        leader.run(lambda: leader.replica.propose([leader.application().leader.new_term()]))
+        leader.run(lambda: leader.replica.propose([leader.application.leader.new_term()]))
         run.let_pass(0.1)  # the slow one lacks that entry, and cannot be elected itself
         for machine in others[voters // 2 :]:
             machine.end()

@@ -12,9 +12,9 @@ from znoded.zab_raft.storage.increment import Changes
 NEW_TERM = b"new term"
 
 
-def application_of(machine):
+def application_of(machine, on_fatal):
     """For a replica whose calls all go to this one object."""
-    return lambda: Application(machine, machine, machine, machine)
+    return Application(machine, machine, machine, machine, on_fatal)
 
 
 class StandaloneMachine:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from tests.zab_raft.journal import Journal, application_of
 from tests.zab_raft.pump import PumpReactor
@@ -21,13 +20,10 @@ from znoded.zab_raft.storage.recovery import Recovery
 NEVER_MS = 10**9
 
 
-def standalone_replica(
-    reactor: PumpReactor, storage: StorageOptions, machine: Any, on_fatal: Any, files: Files | None = None
-) -> Replica:
+def standalone_replica(reactor: PumpReactor, storage: StorageOptions, files: Files | None = None) -> Replica:
     """The replica of a member without peers, not started."""
     options = CellOptions(storage, Membership(), founding_table(Membership()))
-    application = application_of(machine)
-    return Replica(reactor, options, application, on_fatal, partial(make_peers, parse({}), reactor, application), files)
+    return Replica(reactor, options, partial(make_peers, parse({}), reactor), files)
 
 
 def commands_in_log(log_path: Path, checkpoint_index: int = 0, checkpoint_term: int = 0) -> list[bytes]:
@@ -53,10 +49,10 @@ class JournalMember:
         self.journal = Journal()
         self.errors: list[BaseException] = []
         options = StorageOptions(str(data_dir), member, segment_bytes, checkpoint_interval_ms, checkpoint_bytes)
-        self.replica = standalone_replica(self.reactor, options, self.journal, self.errors.append, files)
+        self.replica = standalone_replica(self.reactor, options, files)
 
     def start(self) -> JournalMember:
-        self.reactor.result_of(self.replica.start())
+        self.reactor.result_of(self.replica.start(application_of(self.journal, self.errors.append)))
         return self
 
     def write(self, *commands: bytes) -> None:

@@ -82,6 +82,8 @@ BackendT = TypeVar("BackendT", bound=Backend)
 class Role:
     """What differs between a member, a proxy and a worker, beside the back end."""
 
+    #: Starts the back end with its listener; fires when clients may be let in.
+    start_backend: Callable[[], Deferred[None]]
     #: Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does.
     readiness: Callable[[], Deferred[str]]
     open_session: OpenSession
@@ -318,7 +320,7 @@ class FrontEnd(Generic[BackendT]):
         self.delivery.follow_audit_settings()
         if self.delivery.auditor is not None:
             self.delivery.auditor.server("serverStart", "success")
-        starting = self.backend.start()
+        starting = self.role.start_backend()
         waits_for_peers = not self.backend.standalone and not starting.called
         if waits_for_peers:
             # Its peers may be started only after a probe of this member has passed: so `ruok` is answered meanwhile.

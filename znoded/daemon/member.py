@@ -83,7 +83,7 @@ def assemble_member(
     restart: Callable[[str], None] | None = None,
     hosting: Hosting | None = None,
 ) -> FrontEnd[Replica]:
-    """`make_replica(config, reactor, application, on_fatal)` makes its replica; tests pass one that they drive.
+    """`make_replica(config, reactor)` makes its replica; tests pass one that they drive.
 
     `restart(why)` stops the member and starts a new one within the process.
     """
@@ -108,10 +108,11 @@ def assemble_member(
         reactor.callLater(0, then, why)
 
     hosting = hosting or Hosting(Listeners(reactor))
-    replica = make_replica(config, reactor, lambda: application, lambda error: front_end.fail(error))
+    replica = make_replica(config, reactor)
     state = ServerState(config, replica.read_stored, pulse=replica.keep_alive)
     availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
     role = Role(
+        start_backend=lambda: replica.start(application),
         readiness=MemberHealth(config.member, availability, replica, reactor).readiness,
         open_session=partial(propose_session, state, replica),
         confirm_reports=replica.confirm_reads,
@@ -142,6 +143,7 @@ def assemble_member(
         ),
         ReconfigPlanner(state.tree, lambda: replica.configuration, partial(state.complaints.allows, "reconfig")),
         DigestReports(front_end.feed, front_end.alarms),
+        front_end.fail,
         front_end.feed,
         restart and partial(start_again, restart),
         partial(membership_command, state.tree) if config.cell.auto_replace else None,

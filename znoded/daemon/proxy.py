@@ -114,6 +114,7 @@ def assemble_proxy(
     health = ProxyHealth(state, availability, upstream, reactor)
     settings: InheritedSettings = InheritedSettings(state, availability, own_keys, inherited, settings_changed)
     role = Role(
+        start_backend=upstream.start,
         readiness=health.readiness,
         open_session=upstream.open_session,
         confirm_reports=upstream.confirm_reports,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
 from functools import partial
 
 from twisted.logger import Logger
@@ -16,7 +15,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
-from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, WAITING_BYTES, CellOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
@@ -57,13 +56,13 @@ def cell_options(config: Config) -> CellOptions:
 def make_peers(
     config: Config,
     reactor: Reactor,
-    application: Callable[[], Application],
     identity: Identity,
     directory: str,
     handler: PeerHandler,
+    proxies: Proxies | None,
 ) -> Peers:
     """The connections to the other members that a configuration describes; a standalone member never opens them."""
-    cell, proxies = config.cell, application().proxies
+    cell = config.cell
     if peer_port_is_open(config):
         log.warn(
             "the peer port ({endpoint}) has no authentication: whoever reaches it can act as a member, and read and "
@@ -93,10 +92,6 @@ def peer_port_is_open(config: Config) -> bool:
     return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
 
 
-def make_replica(
-    config: Config, reactor: Reactor, application: Callable[[], Application], on_fatal: Callable[[BaseException], None]
-) -> Replica:
+def make_replica(config: Config, reactor: Reactor) -> Replica:
     """The replica of this configuration, not started yet."""
-    return Replica(
-        reactor, cell_options(config), application, on_fatal, partial(make_peers, config, reactor, application)
-    )
+    return Replica(reactor, cell_options(config), partial(make_peers, config, reactor))

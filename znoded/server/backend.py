@@ -48,9 +48,6 @@ class Backend(Protocol):
     def outstanding_bytes(self) -> int:
         """Their size."""
 
-    def start(self) -> Deferred[None]:
-        """Fires when clients may be let in."""
-
     def stop(self) -> Deferred[None]:
         """Take no more commands, finish those taken if possible, and close."""
 

@@ -76,7 +76,7 @@ def test_an_ordinary_failover_disconnects_nobody(house):
     house.replica.confirms = house.replica.reaches_leader = False
     house.wait(1_700, client)
     house.replica.confirms = house.replica.reaches_leader = True
-    house.member.backend.application().leader.leader_changed(3, 2)
+    house.member.backend.application.leader.leader_changed(3, 2)
     house.wait(5_000, client)
     assert not client.is_closed
 
@@ -216,7 +216,7 @@ def test_a_session_is_reported_once_for_what_was_heard_even_if_its_connection_is
 
 @pytest.mark.parametrize("led", [False, True])
 @pytest.mark.parametrize(
-    "way_back", [FrontEnd.leader_reached, lambda member: member.backend.application().leader.leader_changed(2, 1)]
+    "way_back", [FrontEnd.leader_reached, lambda member: member.backend.application.leader.leader_changed(2, 1)]
 )
 def test_what_is_not_confirmed_is_reported_again_before_any_read_is(house, way_back, led):
     early, pinging, reading = house.client(), house.client(), house.client()

@@ -23,12 +23,12 @@ class RecordedReplica(HandReplica):
     log: list[bytes] = []
     starts = 0
 
-    def start(self) -> Deferred[None]:
+    def start(self, application) -> Deferred[None]:
         RecordedReplica.starts += 1
         self.term = RecordedReplica.starts
         self._index = len(self.log)
-        self.application().machine.apply_batch(1, list(self.log))
-        return super().start()
+        application.machine.apply_batch(1, list(self.log))
+        return super().start(application)
 
     def commit(self, count: int | None = None) -> None:
         self.log += self.collected[:count]

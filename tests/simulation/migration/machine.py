@@ -33,8 +33,8 @@ class MigratingMachine(Machine):
         follower = Follower(*parts, self.member.migration, self._reactor, DESCRIBED, connect, self._offload)
         self.control = Control(*parts, self.member.migration.notes, self._reactor, follower, connect, self._offload)
 
-    def make_replica(self, config, reactor, application, on_fatal):
-        replica = super().make_replica(config, reactor, application, on_fatal)
+    def make_replica(self, config, reactor):
+        replica = super().make_replica(config, reactor)
         replica.decided = self.simulation.cell_expires
         return replica
 

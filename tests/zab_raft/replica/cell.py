@@ -151,14 +151,12 @@ class TestMember:
             log_tail_bytes=cell.log_tail_bytes,
             batch_delays=cell.batch_delays,
         )
-        application = application_of(self.journal)()
+        application = application_of(self.journal, self.errors.append)
         if cell.heals:
             application = application._replace(restart=self._restart, membership_command=membership_command)
         self.replica = Replica(
             cell.reactor,
             options,
-            lambda: application,
-            self.errors.append,
             self._make_peers,
             Files(),
             self._make_log_thread,
@@ -167,7 +165,7 @@ class TestMember:
         )
         self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.told(payload))
         _members.append(self)
-        self.started = self.replica.start()
+        self.started = self.replica.start(application)
         self.started.addErrback(self._failed)
         return self
 
@@ -201,7 +199,7 @@ class TestMember:
     def _configuration(self) -> Configuration:
         return self.replica.configuration
 
-    def _make_peers(self, identity: Identity, path: str, handler: PeerHandler) -> Any:
+    def _make_peers(self, identity: Identity, path: str, handler: PeerHandler, _proxies: None) -> Any:
         self._peers = SimulatedPeers(self._cell.network, identity, path, handler)
         self._peers.levels.supported = self._cell.level
         return self._peers

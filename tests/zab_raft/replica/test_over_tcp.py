@@ -49,12 +49,10 @@ class RunningMember:
 
     def start(self) -> Deferred[None]:
         self.journal = CellJournal(lambda: self.replica.configuration)
-        self.replica = Replica(
-            reactor, self._options, application_of(self.journal), self.fatal_errors.append, self._make_peers
-        )
-        return self.replica.start()
+        self.replica = Replica(reactor, self._options, self._make_peers)
+        return self.replica.start(application_of(self.journal, self.fatal_errors.append))
 
-    def _make_peers(self, identity: Identity, path: str, handler: PeerHandler) -> Peers:
+    def _make_peers(self, identity: Identity, path: str, handler: PeerHandler, _proxies: None) -> Peers:
         listen = f"tcp:{self._port}:interface=127.0.0.1"
         return Peers(reactor, listen, self._address, identity, path, handler, SECRET, random.random)
 

@@ -177,12 +177,14 @@ MembershipCommand = Callable[[Membership, int], bytes | None]
 
 
 class Application(NamedTuple):
-    """All that a replica calls."""
+    """The listener of a replica: all that it calls, given to `Replica.start`."""
 
     machine: StateMachine
     leader: LeaderListener
     membership: MembershipPlanner
     digests: DigestListener
+    #: Called when the member must not go on: the process has to exit.
+    on_fatal: Callable[[BaseException], None]
     #: Takes the proxies that dial the peer port.
     proxies: Proxies | None = None
     #: Called with the reason, in place of `on_fatal`, for a failure that a new start gets over.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator, Iterable
 from functools import cached_property, partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, fail, inlineCallbacks
+from twisted.internet.defer import Deferred, fail, inlineCallbacks, succeed
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.threadpool import ThreadPool
 
@@ -50,7 +50,7 @@ from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.membership_tracker import MembershipTracker
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents, Receivers
-from znoded.zab_raft.replica.recovery.digests import Digests
+from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
 from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
 from znoded.zab_raft.replica.startup.startup import MakePeers, Startup
 from znoded.zab_raft.replica.startup.state import Recovered
@@ -79,17 +79,13 @@ class Replica:
     A standalone member is a cell of one voter that opens no peer port.
 
     `writable` is false before it has started, while the disk is full, and from `stop` or a fatal error on; without a
-    leader, what is proposed waits. `on_fatal(error)` is called when the member must not go on: the process has to exit.
-
-    `application()` is not called before the replica is used, so the application can be built on the replica.
+    leader, what is proposed waits.
     """
 
     def __init__(
         self,
         reactor: Reactor,
         options: CellOptions,
-        application: Callable[[], Application],
-        on_fatal: Callable[[BaseException], None],
         make_peers: MakePeers,
         files: Files | None = None,
         make_log_thread: MakeLogThread = LogThread,
@@ -101,12 +97,12 @@ class Replica:
         self.backlog_limit_bytes = options.storage.backlog_limit_bytes
         self.timings = Timings(reactor.seconds)
         self.sync_counts = SyncCounts()
+        self.digests = DigestStatus()
         self.bus = PeerBus(lambda: self._running.id, self._recipients, lambda *frame: self._peers.send(*frame))
         self._reactor = reactor
         self._call_soon = call_soon_of(reactor)
         self._options = options
-        self._get_application = application
-        self._on_fatal = on_fatal
+        self._application: Application  # from `start` on
         self._make_log_thread = make_log_thread
         self._make_pool = make_pool
         self._random_below = random_below
@@ -134,10 +130,6 @@ class Replica:
     # ---- the parts
 
     @cached_property
-    def _application(self) -> Application:
-        return self._get_application()
-
-    @cached_property
     def _proposals(self) -> Proposals:
         return Proposals(self._application.leader, self._application.membership, lambda: self._members.synced())
 
@@ -147,8 +139,9 @@ class Replica:
         return Throttle(self._proposals.own, application.flow_of, application.weight_of, *limits)
 
     @cached_property
-    def digests(self) -> Digests:
+    def _digests(self) -> Digests:
         return Digests(
+            self.digests,
             self._application.machine,
             self._application.digests,
             self._options.core.election_ticks,
@@ -269,7 +262,7 @@ class Replica:
             members,
             elections,
             self._upgrade,
-            self.digests,
+            self._digests,
             timings,
             wake,
         )
@@ -279,7 +272,7 @@ class Replica:
         self._backpressure = Backpressure(node, options, self._throttle, checkpointer, peers, tell_rate, events)
         self.bus.on(FrameKind.WRITE_RATE, self._backpressure.reported)
         self._receivers = Receivers(
-            node, proposals, notices, self.digests, members, elections, snapshots, leader, self._backpressure
+            node, proposals, notices, self._digests, members, elections, snapshots, leader, self._backpressure
         )
         self._node = node
 
@@ -395,17 +388,17 @@ class Replica:
     @property
     def outstanding(self) -> int:
         """How many of the proposals made here are not applied yet."""
-        return len(self._proposals.own) + self._throttle.count
+        return len(self._proposals.own) + self._throttle.count if self._node else 0
 
     @property
     def outstanding_bytes(self) -> int:
         """Their size."""
-        return self._proposals.own.size_bytes + self._throttle.size_bytes
+        return self._proposals.own.size_bytes + self._throttle.size_bytes if self._node else 0
 
     @property
     def has_unapplied(self) -> bool:
         """Something is on its way through the log. What waits under backpressure is not."""
-        return bool(self._proposals.own) or self.applied_index < self.last_index
+        return self._node is not None and (bool(self._proposals.own) or self.applied_index < self.last_index)
 
     @property
     def backlog_bytes(self) -> int:
@@ -420,7 +413,7 @@ class Replica:
     @property
     def roster(self) -> Membership:
         """The members, as of the last applied entry; none if standalone, even where the state came from a cluster."""
-        return self._options.roster if self.standalone else self._application.membership.roster
+        return self._application.membership.roster if self._node and not self.standalone else Membership()
 
     @property
     def configuration(self) -> Configuration:
@@ -449,12 +442,13 @@ class Replica:
     # ---- life
 
     @inlineCallbacks
-    def start(self) -> Generator[Deferred[Any], Any, None]:
+    def start(self, application: Application) -> Generator[Deferred[Any], Any, None]:
         """Open the directory, enter the cell if it is blank, and begin to take part.
 
         Fires when the member is in its cell: there may be no leader yet. A standalone member leads by then, and has
         applied its whole log. Fails with `StorageError` or `OSError`.
         """
+        self._application = application
         yield self._startup.open(self._application)
         self._is_open = True
         self._run((yield self._startup.enter(self._application)))
@@ -484,6 +478,8 @@ class Replica:
 
         A standalone member waits for a slow disk. Nobody waits for a checkpoint: what backpressure holds stays undone.
         """
+        if self._node is None:
+            return succeed(None)
         own = self._proposals.own
         if self.standalone:
             return self._life.wait_until(lambda: not own or not self._disk.has_room, timeout_s=None)
@@ -528,12 +524,12 @@ class Replica:
             self._elections.withdraw()
         restart = self._application.restart
         if restart is None or not isinstance(error, REJOINS | FilesChanged):
-            self._on_fatal(error)  # first: it sets a deadline, and the disk may hang
+            self._application.on_fatal(error)  # first: it sets a deadline, and the disk may hang
             note_failure(self.directory, error)
         elif note_failure(self.directory, error):
             restart(str(error))
         else:
-            self._on_fatal(error)
+            self._application.on_fatal(error)
 
     def _outdated(self, error: BaseException) -> None:
         self._call_soon(lambda: self._life.fail(error))  # not within the handshake that found it out
@@ -572,7 +568,7 @@ class Replica:
         self._members.admit(node)
         if self.leads:
             self._upgrade.tick(node)
-        self._life.guarded(self.digests.tick, node, self.leads)
+        self._life.guarded(self._digests.tick, node, self.leads)
         # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
         self._disk.tick(self._write_queue.oldest, node.raft.pace)
         self._elections.tick(self._disk.hangs or not self._disk.has_room or self._watchdog.cannot_checkpoint)

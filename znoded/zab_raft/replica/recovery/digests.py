@@ -70,15 +70,27 @@ class _Round:
         return self.verdict.value if self.verdict and self.verdict.term == node.term else self.majority(node)
 
 
-class Digests:
-    """`value` is this member's latest digest and `index` its log index, both 0 before the first round.
+@dataclass
+class DigestStatus:
+    """The result of the comparison so far."""
 
-    `mismatches` counts the digests of other members that differed from this member's. `doubt` says why this member must
-    not serve, and is empty if it may; `expected` is the digest that it was held against.
-    """
+    #: This member's latest digest and its log index; both 0 before the first round.
+    value: int = 0
+    index: int = 0
+    #: How many digests of other members differed from this member's.
+    mismatches: int = 0
+    #: Why this member must not serve; empty if it may.
+    doubt: str = ""
+    #: The digest that this member's was compared with.
+    expected: Digest = Digest(0, 0)
+
+
+class Digests:
+    """Runs the rounds, and keeps `status` up to date."""
 
     def __init__(
         self,
+        status: DigestStatus,
         machine: StateMachine,
         listener: DigestListener,
         election_ticks: int,
@@ -93,9 +105,7 @@ class Digests:
 
         `verify()` is `Checkpointer.verify`. `keep_evidence()` copies the state and says where to.
         """
-        self.index = self.value = self.mismatches = 0
-        self.doubt = ""
-        self.expected = Digest(0, 0)
+        self._status = status
         self._machine = machine
         self._listener = listener
         self._election_ticks = election_ticks
@@ -119,14 +129,14 @@ class Digests:
 
     def tick(self, node: Node, leads: bool) -> None:
         """Once every heartbeat. Raises StateDiverged."""
-        latest = self._rounds.get(self.index)
-        if latest is not None and (self.doubt or latest.has_mismatch):
+        latest = self._rounds.get(self._status.index)
+        if latest is not None and (self._status.doubt or latest.has_mismatch):
             latest.mismatch_ticks += latest.has_mismatch
-            if leads and self._asked == (node.term, self.index):
+            if leads and self._asked == (node.term, self._status.index):
                 self._decide(node, latest)
             elif leads and self._asked[0] != node.term:
                 self._ask(node)
-            self._judge(node, self.index)
+            self._judge(node, self._status.index)
         if leads:
             self._ticks += 1
             if self._ticks >= INTERVAL_ELECTIONS * self._election_ticks:
@@ -136,11 +146,13 @@ class Digests:
 
     def _ask(self, node: Node) -> None:
         self._ticks = 0
-        if self._machine.level < Level.ONE_ENGINE or not (_others(node) or self._listener.has_proxies or self.doubt):
+        if self._machine.level < Level.ONE_ENGINE or not (
+            _others(node) or self._listener.has_proxies or self._status.doubt
+        ):
             return
         if self._asked[0] != node.term:
             self._in_repair = NOBODY
-        differences = self.mismatches + self._listener.diverged_proxies
+        differences = self._status.mismatches + self._listener.diverged_proxies
         if len(node.configuration.voters) == 1 and self._differences_verified != differences:
             self._differences_verified = differences
             self._verify().addErrback(self._failed)  # ahead of this round's digest, in the same thread
@@ -182,7 +194,7 @@ class Digests:
     def _computed(self, value: int | None, node: Node, index: int) -> None:
         self._is_computing = False
         if value is not None:
-            self.index, self.value = digest = Digest(index, value)
+            self._status.index, self._status.value = digest = Digest(index, value)
             self._settled = None
             for raft_id in _others(node):
                 self._send(raft_id, FrameKind.DIGEST, digest)
@@ -193,7 +205,7 @@ class Digests:
     def _round(self, index: int) -> _Round:
         found = self._rounds.setdefault(index, _Round())
         if len(self._rounds) > ROUNDS_KEPT:
-            del self._rounds[min(self._rounds.keys() - {self.index})]
+            del self._rounds[min(self._rounds.keys() - {self._status.index})]
         return found
 
     def _add(self, node: Node, raft_id: int, digest: Digest) -> None:
@@ -211,7 +223,7 @@ class Digests:
             if raft_id == self._in_repair:
                 self._in_repair = NOBODY
             return
-        self.mismatches += 1
+        self._status.mismatches += 1
         if raft_id not in self._logged:
             self._logged.add(raft_id)
             _log.error(
@@ -234,18 +246,19 @@ class Digests:
             return
         if right is not None or known.mismatch_ticks >= MAJORITY_TIMEOUT_ELECTIONS * self._election_ticks:
             self._report(node, index, known, presumed)
-        if index != self.index or (right is None and node.leader == node.id):
+        if index != self._status.index or (right is None and node.leader == node.id):
             return
-        self.expected = Digest(index, presumed)
+        self._status.expected = Digest(index, presumed)
         whose = "a majority of the voters has" if presumed == known.majority(node) else "the leader has"
-        finding = f"its digest at log index {index} is {self.value:016x}, and {whose} {presumed:016x}"
-        self.doubt = "" if self.value == presumed else f"the state of this member differs from the cluster's: {finding}"
+        finding = f"its digest at log index {index} is {self._status.value:016x}, and {whose} {presumed:016x}"
+        doubt = f"the state of this member differs from the cluster's: {finding}"
+        self._status.doubt = "" if self._status.value == presumed else doubt
         if right is None:
             return
-        if self._settled != self.expected:
-            self._settled = self.expected
+        if self._settled != self._status.expected:
+            self._settled = self._status.expected
             self._listener.digest_settled(index, right)
-        if self.doubt and not (known.verdict and known.verdict.value == self.value):
+        if self._status.doubt and not (known.verdict and known.verdict.value == self._status.value):
             self._give_up(finding)
 
     def _report(self, node: Node, index: int, known: _Round, right: int) -> None:
@@ -281,7 +294,7 @@ class Digests:
         if overdue_ticks < 0 or (right is None and not latest.is_verified):
             self._ticks = min(self._ticks, (INTERVAL_ELECTIONS - 1) * self._election_ticks)
         elif overdue_ticks % self._election_ticks == 0:
-            latest.verdict = Verdict(node.term, self.index, self.value if right is None else right)
+            latest.verdict = Verdict(node.term, self._status.index, self._status.value if right is None else right)
             self._announce(node, latest, latest.verdict)
 
     def _verified(self, is_sound: bool, node: Node, latest: _Round) -> None:

@@ -20,6 +20,7 @@ from znoded.zab_raft.peers.bootstrap import Found
 from znoded.zab_raft.peers.gate import GIVEN_UP
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
+from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.machine import Application, StateMachine
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
@@ -30,8 +31,8 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 
-#: Make the connections of a member, given who it is, its data directory and whom to tell.
-MakePeers = Callable[[Identity, str, PeerHandler], Peers]
+#: Make the connections of a member, given who it is, its data directory, whom to tell and who takes proxies.
+MakePeers = Callable[[Identity, str, PeerHandler, Proxies | None], Peers]
 
 _log = Logger()
 
@@ -131,7 +132,7 @@ class Startup:
             self._open_store(application.machine)
             self._seed = self._open_seed(application.machine)
             self.knows_cluster = has_been_member(self.directory.path)
-            self._open_peers()
+            self._open_peers(application)
             self._recovered = None if self.directory.identity.blank else self._recover(application)
 
     def _prepare_to_rejoin(self, error: Excluded, application: Application) -> None:
@@ -146,7 +147,7 @@ class Startup:
             application.digests.member_diverged(self.options.storage.member, int(conflict[1]))
         self._open_directory(rejoins=True)
         self.floor, self.knows_cluster = None, True
-        self._open_peers()
+        self._open_peers(application)
 
     def _open_directory(self, rejoins: bool) -> None:
         storage = self.options.storage
@@ -164,8 +165,8 @@ class Startup:
         self.store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables, machine.check_loose)
         self._opened.callback(self.store.close)
 
-    def _open_peers(self) -> None:
-        self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler)
+    def _open_peers(self, application: Application) -> None:
+        self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler, application.proxies)
         self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
         self.peers.levels.hold = self.options.hold_level
 
