@@ -1,9 +1,10 @@
-"""Which hosts an address may name, in the configuration and in the lines of a cell, and where one listens for it."""
+"""Addresses as HOST:PORT: parsing and printing, which hosts they may name, and where to listen for one."""
 
 from __future__ import annotations
 
 import ipaddress
 import re
+from typing import NamedTuple
 
 #: Hosts that stand for all interfaces of a machine, and tell nobody where it is.
 EVERY_INTERFACE = ("0.0.0.0", "[::]")
@@ -16,10 +17,35 @@ _LABEL = r"[0-9A-Za-z_](?:[0-9A-Za-z_-]{0,61}[0-9A-Za-z_])?"
 HOST = rf"(?:(?=.{{1,{HOST_CHARACTERS_MOST}}}:){_LABEL}(?:\.{_LABEL}){{0,126}}\.?|\[[0-9A-Fa-f:.]{{2,45}}\])"
 
 
-def split_address(address: str) -> tuple[str, int]:
-    """Host (an IPv6 one in brackets) and port of a HOST:PORT text that was checked before."""
-    host, _, port = address.rpartition(":")
-    return host, int(port)
+class Address(NamedTuple):
+    """A host and a port, as `socket` takes them. An IPv6 host has brackets only in the text, which `str` gives."""
+
+    host: str
+    port: int
+
+    @classmethod
+    def parse(cls, text: str) -> Address:
+        """Raises ValueError if the port is no number. The host is not checked."""
+        host, _, port = text.rpartition(":")
+        return cls(host.strip("[]"), int(port))
+
+    def __str__(self) -> str:
+        return f"{bracketed(self.host)}:{self.port}"
+
+
+def bracketed(host: str) -> str:
+    """A host as it stands in front of `:PORT`."""
+    return f"[{host}]" if ":" in host else host
+
+
+def host_of(address: str) -> str:
+    """The host of a HOST:PORT text, without brackets. Text without a host, such as a socket's path, stays as it is."""
+    return address.rpartition(":")[0].strip("[]") or address
+
+
+def with_port(address: str, port: int) -> str:
+    """A HOST:PORT text with another port. The host stays as it was written, for text that is stored."""
+    return f"{address.rpartition(':')[0]}:{port}"
 
 
 def is_wildcard(address: str) -> bool:
@@ -27,15 +53,22 @@ def is_wildcard(address: str) -> bool:
     return address.rpartition(":")[0] in EVERY_INTERFACE
 
 
+def listens_at(own: str, address: str) -> bool:
+    """Whether a member whose line says `own` is the one at `address`. With a wildcard host, the port decides."""
+    if is_wildcard(own):
+        return own.rpartition(":")[2] == address.rpartition(":")[2]
+    return own.lower() == address.lower()
+
+
 def listener_key(address: str, peer: str) -> str:
     """What identifies the listener at `address` of the member at `peer`: no two in a cluster can have the same.
 
     Every machine has a wildcard and a loopback address of its own, so these count as the member's host.
     """
-    host, port = split_address(address.lower())
-    peer_host, _ = split_address(peer.lower())
-    is_local = host in EVERY_INTERFACE or (is_loopback(host) and not is_loopback(peer_host))
-    return f"{peer_host if is_local else host}:{port}"
+    address, peer = address.lower(), peer.lower()
+    host, port = Address.parse(address)
+    is_local = is_wildcard(address) or (is_loopback(host) and not is_loopback(host_of(peer)))
+    return with_port(peer if is_local else address, port)
 
 
 def is_loopback(host: str) -> bool:

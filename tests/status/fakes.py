@@ -15,7 +15,7 @@ from znoded.watches.table import Watches
 
 PEERS = (
     Peer(1, "10.0.0.1", 2888, 3888, "10.0.0.1:2181", is_voter=True),
-    Peer(2, "[::2]", 2888, 3888, "", is_voter=True),
+    Peer(2, "::2", 2888, 3888, "", is_voter=True),
     Peer(3, "zk-3", 2888, 3888, "zk-3:2181", is_voter=False, is_synced=True),
 )
 ENSEMBLE = Ensemble(PEERS, PEERS[0], PEERS[1], "server.1=10.0.0.1:2888:3888:participant;10.0.0.1:2181\nversion=0")

@@ -12,6 +12,7 @@ from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
+from znoded.addresses import Address
 from znoded.admin.metrics import Metrics
 from znoded.config.schema import AdminConfig
 from znoded.config.tls_tables import TlsTable
@@ -78,8 +79,7 @@ class OperatorListeners:
                 address = self._admin.getHost()
                 if isinstance(address, IPv4Address | IPv6Address):
                     scheme = self._admin.url(has_tls=config.admin.tls is not None).partition(":")[0]
-                    host = f"[{address.host}]" if ":" in address.host else address.host
-                    self._publish(f"{scheme}://{host}:{address.port}")
+                    self._publish(f"{scheme}://{Address(address.host, address.port)}")
             except CannotListenError as error:
                 if not config.admin.optional:
                     raise

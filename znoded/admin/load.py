@@ -12,6 +12,7 @@ from heapq import nlargest
 from typing import Any, TypeVar
 
 from znoded.access.viewer import Viewer
+from znoded.addresses import Address
 from znoded.admin.load_measurement import Measurements, NamedClient
 from znoded.admin.sessions import session_text
 from znoded.http.errors import bad_request
@@ -178,11 +179,10 @@ def _for_others(client: NamedClient) -> NamedClient:
 
 
 def _named(client: NamedClient) -> Answer:
-    host = f"[{client.host}]" if ":" in client.host and client.port else client.host
     return {
         "session": session_text(client.session_id) if client.session_id else None,
         "login": client.login or None,
-        "address": (f"{host}:{client.port}" if client.port else host) or None,
+        "address": str(Address(client.host, client.port)) if client.port else client.host or None,
         "process": client.process,
     }
 

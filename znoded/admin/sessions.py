@@ -8,6 +8,7 @@ from http import HTTPStatus
 from itertools import islice
 
 from znoded.access.viewer import Viewer
+from znoded.addresses import Address
 from znoded.admin.status import refreshed
 from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unknown
 from znoded.http.reads import Reads
@@ -86,10 +87,7 @@ class Sessions:
         """A path is shown to whoever could find it by listing from the root."""
         live, tree = self._live.get(session.id), self._tree
         connection = (live.connection if live else None) or at_worker
-        address = None
-        if connection is not None:
-            address = f"[{connection.host}]" if ":" in connection.host else connection.host
-            address += f":{connection.port}"
+        address = None if connection is None else str(Address(connection.host, connection.port))
         number = attach_member(session.attach)
         owned = session.ephemerals or ()
         paths = [path for path in islice(owned, paths_most) if viewer.may_find(tree, path)]

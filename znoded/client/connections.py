@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from znoded import multiplex
+from znoded.addresses import Address
 from znoded.client.calls import CONNECT_TIMEOUT_S, Call
 from znoded.client.gate import Gate
 from znoded.client.http import Exchange, ProtocolError
@@ -150,7 +151,7 @@ class Connections:
     async def _connect(self, member: Member, timeout_s: float) -> tuple[Stream, Exchange]:
         host, port = member
         stream = await self._io.within(timeout_s, self._io.connect(host, port, self._tls))
-        return stream, Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", self._authorization)
+        return stream, Exchange(str(Address(host, port)), self._authorization)
 
     async def _upgrade(self, member: Member) -> Stream | None:
         """A multiplexed connection; None if the member answers as to an ordinary request."""

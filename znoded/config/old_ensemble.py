@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
-from znoded.addresses import HOST, PORT_MOST
+from znoded.addresses import HOST, PORT_MOST, bracketed
 from znoded.config import zoo_cfg
 from znoded.config.schema import Config
 from znoded.config.values import Problem
@@ -168,7 +168,7 @@ def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort
 
 def _interface(text: str) -> str:
     """As the host of an address; empty for every interface. To Java an empty name is the loopback interface."""
-    host = f"[{text.strip('[]')}]" if ":" in text else text or "localhost"
+    host = bracketed(text.strip("[]")) if ":" in text else text or "localhost"
     if not re.fullmatch(f"{HOST}:", f"{host}:"):
         raise ValueError("a host name or an IP address")
     return "" if re.fullmatch(r"[\[\]0:.]+", host) else host

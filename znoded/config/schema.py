@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 
-from znoded.addresses import endpoint_at, is_ip_address
+from znoded.addresses import Address, endpoint_at, is_ip_address
 from znoded.config import values
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
 from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
@@ -354,5 +354,5 @@ class Config:
         """The endpoint at which this member of a cell listens for the others: on its own address if `peer` has one."""
         if self.cell.listen:
             return self.cell.listen
-        host, _, port = self.cell.members[self.member].peer.rpartition(":")
-        return endpoint_at(port, host if is_ip_address(host) else "")
+        host, port = Address.parse(self.cell.members[self.member].peer)
+        return endpoint_at(str(port), host if is_ip_address(host) else "")

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from znoded.addresses import is_wildcard, split_address
+from znoded.addresses import Address, is_wildcard, with_port
 from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
 from znoded.member.membership import configured_roster
@@ -163,8 +163,8 @@ class FileMembership:
             lines = {number: _line(written.get(number, ""), member) for number, member in sorted(members.items())}
             own_changed = not describes(self._file[own], members[own])
             if own_changed and is_wildcard(self._file[own].peer):
-                host, port = split_address(self._file[own].peer)[0], split_address(members[own].peer)[1]
-                lines[own] = replace(members[own], peer=f"{host}:{port}")
+                peer = with_port(self._file[own].peer, Address.parse(members[own].peer).port)
+                lines[own] = replace(members[own], peer=peer)
             text = "".join(f"{line.line}\n" for line in lines.values())
             self._dynamic.write(text, version, drop_client_port=own_changed and bool(lines[own].client))
         except (OSError, ValueError) as error:

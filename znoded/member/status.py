@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.jute.primitives import Reader
 from znoded.member.membership import told_members
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
@@ -107,8 +107,7 @@ class ReplicaStatus:
         peers = {
             raft_id: Peer(
                 each.number,
-                each.peer.rpartition(":")[0],
-                split_address(each.peer)[1],
+                *Address.parse(each.peer),
                 each.shown_election_port,
                 each.client or (self._own_client_address() if each.number == self._state.config.member else ""),
                 is_voter=raft_id in roster.voters,
@@ -127,7 +126,7 @@ class ReplicaStatus:
         """Where clients connect, for a server line that does not say."""
         for address in self._listeners.plain_addresses:
             if isinstance(address, IPv4Address | IPv6Address):
-                return f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+                return str(Address(address.host, address.port))
         return ""
 
     @property

@@ -26,6 +26,7 @@ from twisted.internet.tcp import Port, Server
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
+from znoded.addresses import Address
 from znoded.net.balancers import Balancers
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings
@@ -74,7 +75,7 @@ def reached_at(address: Any) -> str:
     if not hasattr(address, "port"):
         return os.fsdecode(address.name or "")
     host = "localhost" if address.host in ("0.0.0.0", "::") else address.host
-    return f"[{host}]:{address.port}" if ":" in host else f"{host}:{address.port}"
+    return str(Address(host, address.port))
 
 
 class _Tcp(NamedTuple):

@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
 from znoded.access.peer_credentials import peer_tls, proxy_secret
+from znoded.addresses import host_of
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
 from znoded.net.reactor.interface import Reactor
@@ -101,7 +102,7 @@ class Link(PeerConnection):
             self._handshake.replied(payload)
         except Mistrusted as error:
             raise Mistrusted(WRONG_SECRET if "secret" in str(error) else str(error)) from error
-        if why := self._route.pinning.why_not_upstream(self.address.rpartition(":")[0], self.transport):
+        if why := self._route.pinning.why_not_upstream(host_of(self.address), self.transport):
             raise Mistrusted(why)
         self._has_proof = True
         self.say(self._handshake.proof)

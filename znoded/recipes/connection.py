@@ -12,6 +12,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
+from znoded.addresses import Address
 from znoded.forks import Origin
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 
@@ -43,7 +44,7 @@ def check_client(client: Any) -> None:
 
 def hosts_of(client: Any) -> str:
     """The string from which such a KazooClient is made."""
-    hosts = ",".join(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in client.hosts)
+    hosts = ",".join(str(Address(host, port)) for host, port in client.hosts)
     return f"{hosts}{client.chroot}"
 
 

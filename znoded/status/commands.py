@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from znoded.addresses import Address
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
@@ -133,9 +134,8 @@ def _connections(server: ServerStatus, describe: Callable[[ConnectionView], Answ
 
 
 def _brief(connection: ConnectionView) -> Answer:
-    host = f"[{connection.host}]" if ":" in connection.host else connection.host
     return {
-        "remote_socket_address": f"{host}:{connection.port}",
+        "remote_socket_address": str(Address(connection.host, connection.port)),
         "interest_ops": 1 * connection.is_reading + 4 * connection.is_blocked,
         "outstanding_requests": len(connection.pending or ()),
         "packets_received": connection.stats.packets_received,
@@ -214,7 +214,7 @@ def _leader(words: Words) -> Answer:
     return {
         "is_leader": leader is not None and leader == own,
         "leader_id": leader.number if leader else -1,
-        "leader_ip": leader.host.strip("[]") if leader else "",
+        "leader_ip": leader.host if leader else "",
     }
 
 
@@ -223,8 +223,8 @@ def _voting_view(words: Words) -> Answer:
     return {
         "current_config": {
             str(peer.number): {
-                "server_addresses": [f"{peer.host}:{peer.peer_port}"],
-                "election_addresses": [f"{peer.host}:{peer.election_port}"],
+                "server_addresses": [str(Address(peer.host, peer.peer_port))],
+                "election_addresses": [str(Address(peer.host, peer.election_port))],
                 "client_address": peer.client,
                 "learner_type": "participant",
             }
@@ -240,7 +240,7 @@ def _observers(words: Words) -> Answer:
     return {
         "synced_observers": len(synced),
         "observers": [
-            {"remote_socket_address": f"{peer.host}:{peer.peer_port}", "sid": peer.number} for peer in synced
+            {"remote_socket_address": str(Address(peer.host, peer.peer_port)), "sid": peer.number} for peer in synced
         ],
     }
 
@@ -267,13 +267,13 @@ def _zab_state(words: Words) -> Answer:
 
 def _addresses(peer: Peer, port: int) -> Answer:
     """ZooKeeper's members may have several addresses, and it shows them in all these forms. Here there is one."""
-    address = f"{peer.host}:{port}"
+    address = str(Address(peer.host, port))
     return {
         "empty": False,
         "all_addresses": [address],
         "wildcard_addresses": [f"0.0.0.0:{port}"],
         "all_ports": [port],
-        "all_host_strings": [peer.host.strip("[]")],
+        "all_host_strings": [peer.host],
         "reachable_address": address,
         "all_reachable_addresses": [address],
         "all_reachable_addresses_or_all": [address],

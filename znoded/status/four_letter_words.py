@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
+from znoded.addresses import Address
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
@@ -232,8 +233,7 @@ def _indented(paths: Iterable[bytes]) -> str:
 
 
 def _address(connection: ConnectionView) -> str:
-    host = f"[{connection.host}]" if ":" in connection.host else connection.host
-    return f"/{host}:{connection.port}"
+    return f"/{Address(connection.host, connection.port)}"
 
 
 def _connection_line(connection: ConnectionView) -> str:

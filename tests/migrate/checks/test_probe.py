@@ -52,7 +52,7 @@ def probed(method, *answers):
             protocol.connectionLost(Failure(ConnectionDone()))
         return succeed(protocol)
 
-    prober = Prober(clock, connect, resolve=lambda _host: succeed(list(ips)))
+    prober = Prober(clock, connect, resolve=lambda _host: succeed([ip.strip("[]") for ip in ips]))
     result = Deferred.fromCoroutine(method(prober, "zk1:2181"))
     clock.advance(PROBE_S)
     assert not clock.getDelayedCalls()

@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 import click
 
 from znoded import __version__
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import DirectoryError, StorageError
@@ -90,8 +90,7 @@ def _mode(address: str) -> str:
 
 
 def _connected(address: str) -> socket.socket:
-    host, port = split_address(address)
-    return socket.create_connection((host.strip("[]"), port), TIMEOUT_S)
+    return socket.create_connection(Address.parse(address), TIMEOUT_S)
 
 
 MS_PER_S = 1000

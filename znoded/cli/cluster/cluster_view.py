@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from znoded.addresses import is_wildcard, split_address
+from znoded.addresses import Address, host_of, is_wildcard
 from znoded.cli.connection.admin_client import (
     AdminClient,
     AdminError,
@@ -261,7 +261,7 @@ def membership_of(admin: AdminClient) -> ClusterView:
             each["phase"] == "voter",
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
-            peer_host=split_address(each["peer"])[0].strip("[]") if each["peer"] else "",
+            peer_host=host_of(each["peer"] or ""),
         )
         for each in answer["members"]
     ]
@@ -292,8 +292,8 @@ def _single(admin: AdminClient) -> MemberView:
 def _client_address(client: str, peer: str) -> tuple[str, int] | None:
     if not client:
         return None
-    host, port = split_address(client)
-    return (split_address(peer)[0] if is_wildcard(client) else host).strip("[]"), port
+    host, port = Address.parse(client)
+    return Address(host_of(peer) if is_wildcard(client) else host, port)
 
 
 def _ask(connection: Connection, member: MemberView) -> None:

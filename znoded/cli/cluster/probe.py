@@ -13,7 +13,7 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
 
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.signals import interrupted_by_sigterm
@@ -96,8 +96,8 @@ def run_probe(
 
 def _serve(listen: str, registry: CollectorRegistry) -> None:
     try:
-        host, port = split_address(listen)
-        start_http_server(port, host.strip("[]") or "0.0.0.0", registry)
+        host, port = Address.parse(listen)
+        start_http_server(port, host or "0.0.0.0", registry)
     except (ValueError, OverflowError) as error:
         raise click.ClickException(f"--listen {listen}: expected HOST:PORT") from error
     except OSError as error:

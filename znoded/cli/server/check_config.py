@@ -8,6 +8,7 @@ import click
 
 from znoded.access import viewer
 from znoded.access.tls import settings_of
+from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
 from znoded.cli.output import counted
@@ -134,7 +135,7 @@ def _where(endpoint: str) -> str:
         return endpoint
     if not place.interface:
         return f"*:{place.port} (every interface)"
-    return f"[{place.interface}]:{place.port}" if ":" in place.interface else f"{place.interface}:{place.port}"
+    return str(Address(place.interface, place.port))
 
 
 def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:

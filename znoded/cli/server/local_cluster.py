@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from znoded.addresses import PORT_MOST, split_address
+from znoded.addresses import PORT_MOST, Address
 from znoded.cli.output import counted, print_line, printable, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
 from znoded.config import Config
@@ -139,7 +139,7 @@ def _stored_peer_ports(directory: Path, count: int) -> list[int]:
     advice = f"remove {directory} to start an empty cluster"
     try:
         members = read_toml(str(path))["cluster"]["members"]  # type: ignore[index]
-        ports = [split_address(members[str(number)]["peer"])[1] for number in range(1, len(members) + 1)]
+        ports = [Address.parse(members[str(number)]["peer"]).port for number in range(1, len(members) + 1)]
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise click.ClickException(f"cannot read the members' peer ports from {path}; {advice}") from error
     if len(ports) != count:

@@ -17,14 +17,14 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.status.process import release_text
 from znoded.tree.sessions import as_long
 
-#: The IP addresses of a host; those of IPv6 are in brackets.
+#: The IP addresses of a host, without brackets.
 Resolve = Callable[[str], Deferred[list[str]]]
 
 #: For all that is done at one address.
@@ -157,14 +157,14 @@ class Prober:
 
     def ips_of(self, host: str) -> Deferred[list[str]]:
         """Empty if the name cannot be resolved."""
-        return self._resolve(host).addTimeout(PROBE_S, self._reactor).addErrback(lambda _failure: [])
+        return self._resolve(host.strip("[]")).addTimeout(PROBE_S, self._reactor).addErrback(lambda _failure: [])
 
     async def look_at(self, address: str) -> Finding:
         """A client may take any IP address of a name, so all are tried."""
         deadline_s = self._reactor.seconds() + PROBE_S
-        host, port = split_address(address)
+        host, port = Address.parse(address)
         ips = (await self.ips_of(host))[:_IPS_MOST]
-        looks = [Deferred.fromCoroutine(self._look_at(f"{ip}:{port}", deadline_s)) for ip in ips]
+        looks = [Deferred.fromCoroutine(self._look_at(str(Address(ip, port)), deadline_s)) for ip in ips]
         unresolved = Finding(Found.UNREACHABLE, f"{UNREACHABLE} (its name cannot be resolved)")
         return max(await gatherResults(looks), default=unresolved)
 

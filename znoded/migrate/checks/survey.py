@@ -14,6 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from znoded.addresses import host_of
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks.old_ports import OldPorts, Sight
 from znoded.migrate.checks.probe import PROBE_S
@@ -74,11 +75,6 @@ class Surveyed:
         """By session, for the clients of the cluster."""
         by_host = (item for each in self.reports.values() for item in each.sessions_by_host.items())
         return {session: host for host, sessions in by_host for session in sessions}
-
-
-def host_of(address: str) -> str:
-    """Of a client's address, which has no port at a Unix socket."""
-    return address.rpartition(":")[0].strip("[]") or address
 
 
 class Survey:

@@ -14,7 +14,7 @@ from typing import Any
 
 import javaproperties
 
-from znoded.addresses import PORT_MOST, endpoint_at
+from znoded.addresses import PORT_MOST, Address, endpoint_at
 from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg import sources
@@ -306,7 +306,7 @@ def host_of(server: int, offers: Mapping[int, Offer]) -> str:
 def address_of(place: tuple[str, int], host: str) -> str:
     """HOST:PORT of a listener of the machine `host`."""
     interface, port = place
-    return f"[{interface}]:{port}" if ":" in interface else f"{interface or host}:{port}"
+    return str(Address(interface, port)) if interface else f"{host}:{port}"
 
 
 def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from OpenSSL import SSL
 
 from znoded.access.tls import settings_of
+from znoded.addresses import Address
 from znoded.config import parse
 from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.plan import Plan, address_of
@@ -56,9 +57,8 @@ class Probe:
 
 def _srvr(address: str, tls: SSL.Context | None) -> bytes | None:
     """None if no connection can be made."""
-    host, _, port = address.rpartition(":")
     try:
-        connection = socket.create_connection((host.strip("[]"), int(port)), TIMEOUT_S)
+        connection = socket.create_connection(Address.parse(address), TIMEOUT_S)
     except OSError:
         return None
     answer = b""

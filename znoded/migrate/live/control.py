@@ -11,6 +11,7 @@ from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger
 
 from znoded.access.viewer import Viewer
+from znoded.addresses import host_of
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
@@ -20,7 +21,7 @@ from znoded.migrate.checks.old_ports import WATCH_S, OldPorts
 from znoded.migrate.checks.probe import Prober
 from znoded.migrate.checks.rehearsal import Result, judge_rehearsal
 from znoded.migrate.checks.stragglers import stragglers_of
-from znoded.migrate.checks.survey import Report, Survey, Surveyed, host_of
+from znoded.migrate.checks.survey import Report, Survey, Surveyed
 from znoded.migrate.checks.verify import Verdict, verify
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot

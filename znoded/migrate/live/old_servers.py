@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import astuple, replace
 
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.config.old_ensemble import OldServer
 from znoded.config.zoo_cfg.servers import server_line
 
@@ -59,7 +59,7 @@ def retreat_targets(
     spares = [address for address in listed if serving.get(address) is False]
     found: dict[str, OldServer] = {}
     for server in (server for server in servers if server.clients):
-        own = [each for each in server.clients if split_address(each)[1] == split_address(server.clients[0])[1]]
+        own = [each for each in server.clients if Address.parse(each).port == Address.parse(server.clients[0]).port]
         if address := next((each for each in (*own, *spares) if each in serving and each not in found), ""):
             found[address] = replace(server, clients=(address,))
     return list(found.values())

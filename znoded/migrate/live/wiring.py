@@ -11,7 +11,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from znoded.addresses import is_ip_address, split_address
+from znoded.addresses import Address, is_ip_address
 from znoded.config.old_ensemble import read_ensemble
 from znoded.migrate.checks.probe import Prober
 from znoded.migrate.live.control import Control
@@ -46,7 +46,7 @@ def resolve(host: str) -> Deferred[list[str]]:
 
     def look_up() -> list[str]:
         ips = (str(each[4][0]) for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
-        return [f"[{ip}]" if ":" in ip else ip for ip in dict.fromkeys(ips)]
+        return list(dict.fromkeys(ips))
 
     return succeed([host]) if is_ip_address(host) else deferToThread(look_up)
 
@@ -67,8 +67,7 @@ def connect(reactor: Reactor, tls: QuorumContexts | None, address: str, protocol
     """With its first two arguments, a `follower.Connect`."""
 
     def begin() -> Deferred[Any]:
-        host, port = split_address(address)
-        host = host.strip("[]")
+        host, port = Address.parse(address)
         factory: Any = _GivenProtocol(protocol)
         if tls is not None:
             factory = TLSMemoryBIOFactory(tls.creator_for(host), True, factory, reactor)

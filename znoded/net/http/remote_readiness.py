@@ -9,6 +9,8 @@ from contextlib import closing
 from enum import Enum, auto
 from typing import NamedTuple
 
+from znoded.addresses import host_of
+
 REVISION_HEADER = "znoded-revision"
 TIMEOUT_S = 2.0
 
@@ -41,7 +43,7 @@ def connection_to(host: str, port: int, is_tls: bool, timeout_s: float = TIMEOUT
 def readiness_at(peer: str, port: int, is_tls: bool) -> Readiness:
     """Of the admin listener on `port` at the host of the peer address `peer`."""
     try:
-        with closing(connection_to(peer.rpartition(":")[0].strip("[]"), port, is_tls)) as connection:
+        with closing(connection_to(host_of(peer), port, is_tls)) as connection:
             connection.request("GET", "/readyz")
             response = connection.getresponse()
     except ConnectionRefusedError:

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 
 from twisted.logger import Logger
 
+from znoded.addresses import Address
 from znoded.feature_level import Level
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
@@ -44,7 +45,7 @@ class ExpiryLog:
 
     def connected(self, live: LiveSession, host: str, port: int | None = None) -> None:
         """A client at this member created the session or took it over."""
-        address = host if port is None else f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        address = host if port is None else str(Address(host, port))
         live.address, live.address_attach, live.address_term = address, live.attach, 0
         if not self._backend.standalone:
             self._new.append(live)

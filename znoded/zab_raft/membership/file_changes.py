@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from znoded.addresses import is_wildcard, listener_key, split_address
+from znoded.addresses import Address, is_wildcard, listener_key, with_port
 from znoded.zab_raft.membership.server_lines import Member
 
 #: Member number -> its line.
@@ -130,8 +130,7 @@ def _have_moved(members: Members, wish: Members, reports: Mapping[int, FileRepor
 
 def _completed(line: Member, member: Member) -> Member:
     """The line, with what it leaves open taken from the member."""
-    host, port = split_address(member.peer)[0], split_address(line.peer)[1]
-    peer = f"{host}:{port}" if is_wildcard(line.peer) else line.peer
+    peer = with_port(member.peer, Address.parse(line.peer).port) if is_wildcard(line.peer) else line.peer
     return replace(line, peer=peer, client=line.client or member.client)
 
 

@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass
 from enum import IntEnum
 
-from znoded.addresses import EVERY_INTERFACE, HOST, PORT_MOST, listener_key, split_address
+from znoded.addresses import EVERY_INTERFACE, HOST, PORT_MOST, Address, listener_key, with_port
 
 #: From the port of the peers to the one that is shown for elections, when nobody named one: ZooKeeper's 2888 and 3888.
 ELECTION_PORT_DISTANCE = 1_000
@@ -64,9 +64,9 @@ class Member:
     @property
     def line(self) -> str:
         """The member as a line of ZooKeeper's configuration."""
-        host, port = split_address(self.peer)
+        peer = with_port(self.peer, Address.parse(self.peer).port)
         client = f";{self.client}" if self.client else ""
-        return f"server.{self.number}={host}:{port}:{self.shown_election_port}:{ROLE_TEXTS[self.role]}{client}"
+        return f"server.{self.number}={peer}:{self.shown_election_port}:{ROLE_TEXTS[self.role]}{client}"
 
     @property
     def listeners(self) -> list[str]:
@@ -78,7 +78,7 @@ class Member:
         """The port that is shown for elections, another than that of the peers."""
         if self.election_port:
             return self.election_port
-        _, port = split_address(self.peer)
+        port = Address.parse(self.peer).port
         above = port + ELECTION_PORT_DISTANCE
         return above if above <= PORT_MOST else port - ELECTION_PORT_DISTANCE
 

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreato
 from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
-from znoded.addresses import split_address
+from znoded.addresses import Address
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.peers.connection import PeerConnection
@@ -38,8 +38,8 @@ def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> 
     timeouts = ConnectTimeouts(reactor)
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
-        host, port = split_address(address)
-        endpoint = endpoint_to(reactor, host.strip("[]"), port, timeouts.of(address))
+        host, port = Address.parse(address)
+        endpoint = endpoint_to(reactor, host, port, timeouts.of(address))
         if tls is None:
             connected: Deferred[Any] = endpoint.connect(factory)
         else:

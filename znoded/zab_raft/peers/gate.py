@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol, SupportsBytes
 
-from znoded.addresses import is_wildcard
+from znoded.addresses import listens_at
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions
@@ -104,7 +104,7 @@ class Gate:
         if other.blank or other.cell != self.identity.cell or other.raft_id in self.members:
             return False
         return any(
-            raft_id > other.raft_id and number == other.number and _is_at(hello.address, address)
+            raft_id > other.raft_id and number == other.number and listens_at(hello.address, address)
             for raft_id, (number, address) in self.members.items()
         )
 
@@ -193,12 +193,6 @@ def why_replaced(number: int, raft_id: int) -> str:
         "lost or replaced. The leader replaces the member (without cluster.auto_replace, run `znoded members replace "
         f"{number}`). If half of the voters have lost their data, see `znoded recover`"
     )
-
-
-def _is_at(announced: str, address: str) -> bool:
-    if is_wildcard(announced):
-        return announced.rpartition(":")[2] == address.rpartition(":")[2]
-    return announced.lower() == address.lower()
 
 
 def _name(other: Identity) -> str:

@@ -15,7 +15,7 @@ from twisted.internet.interfaces import (
 from twisted.logger import Logger
 from twisted.python.threadpool import ThreadPool
 
-from znoded.addresses import is_ip_address, is_wildcard
+from znoded.addresses import bracketed, is_ip_address, is_wildcard
 from znoded.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
@@ -613,4 +613,4 @@ def _announced(connection: Incoming) -> str:
     if not is_wildcard(address):
         return address
     port = address.rpartition(":")[2]
-    return (f"[{host}]:{port}" if ":" in host else f"{host}:{port}") if is_ip_address(host) else ""
+    return f"{bracketed(host)}:{port}" if is_ip_address(host) else ""

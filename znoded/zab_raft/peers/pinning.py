@@ -11,6 +11,7 @@ from typing import Any
 
 from twisted.logger import Logger
 
+from znoded.addresses import host_of
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.certificate_hosts import host_names, names_host
 from znoded.zab_raft.peers.identity import Identity, is_pinned
@@ -117,7 +118,7 @@ class Pinning:
 
     def _hosts(self, number: int) -> list[str]:
         addresses = (self._membership.get(number), self._configured.get(number))
-        return list(dict.fromkeys(address.rpartition(":")[0] for address in addresses if address))
+        return list(dict.fromkeys(host_of(address) for address in addresses if address))
 
     def _mismatch(self, shown: Any, own_number: int, number: int) -> str:
         hosts = self._hosts(number)

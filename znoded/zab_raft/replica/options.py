@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from znoded.addresses import is_loopback, is_wildcard, split_address
+from znoded.addresses import host_of, is_loopback, is_wildcard, listens_at
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
@@ -65,15 +65,14 @@ class CellOptions:
     @property
     def lacks_own_host(self) -> bool:
         """Whether the own address is none that the others can dial: a wildcard, or loopback among other machines."""
-        is_local = {number: is_loopback(split_address(peer)[0]) for number, peer in self.table.addresses.items()}
+        is_local = {number: is_loopback(host_of(peer)) for number, peer in self.table.addresses.items()}
         return is_wildcard(self.own_address) or (
             is_local.get(self.storage.member, False) and not all(is_local.values())
         )
 
     def listens_at(self, address: str) -> bool:
         """Whether this member was started at a peer address. With a wildcard host, the port decides."""
-        own = self.own_address
-        return own.lower() == address.lower() or (is_wildcard(own) and address.endswith(f":{split_address(own)[1]}"))
+        return listens_at(self.own_address, address)
 
     def with_own_line(self, line: str) -> CellOptions:
         """The options with this member as another member's file has it. Raises BadServers."""
