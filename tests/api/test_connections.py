@@ -16,7 +16,7 @@ def answers(client: HttpClient) -> str:
     return client.transport.value().decode(errors="replace")
 
 
-def test_only_so_many_connections_of_an_address() -> None:
+def test_connections_per_address_are_limited() -> None:
     house = ApiHouse(**{"limits.api_connections_per_address": 2})
     clients = [house.dial("10.0.0.1") for _ in range(2)]
     refused = house.dial("10.0.0.1")
@@ -32,7 +32,7 @@ def test_only_so_many_connections_of_an_address() -> None:
     assert not again.transport.disconnecting
 
 
-def test_only_so_many_connections_in_all() -> None:
+def test_connections_are_limited_in_total() -> None:
     house = ApiHouse(**{"limits.api_connections": 1})
     house.dial("10.0.0.1")
     assert house.dial("10.0.0.2").transport.disconnecting
@@ -69,7 +69,7 @@ def test_the_bodies_of_all_are_bounded_together(house: ApiHouse, monkeypatch: py
     assert house.site.bodies_bytes == 0
 
 
-def test_who_dawdles_is_cut_off(house: ApiHouse) -> None:
+def test_a_client_that_sends_its_request_too_slowly_is_disconnected(house: ApiHouse) -> None:
     client = house.dial()
     for letter in b"POST /v1/get HTTP/1.1":
         client.channel.dataReceived(bytes([letter]))
@@ -105,7 +105,7 @@ def test_of_many_requests_one_is_served_before_others_have_their_turn(house: Api
     assert answers(client).count("HTTP/1.1 200") == 100
 
 
-def test_who_does_not_read_an_answer_gets_no_further_one(house: ApiHouse) -> None:
+def test_a_client_that_does_not_read_a_response_gets_no_further_one(house: ApiHouse) -> None:
     client = pipelined_gets(house, 100)
     client.transport.block()
     house.settle()
@@ -115,7 +115,7 @@ def test_who_does_not_read_an_answer_gets_no_further_one(house: ApiHouse) -> Non
     assert answers(client).count("HTTP/1.1 200") == 100
 
 
-def test_who_does_not_read_while_a_request_of_his_waits_is_cut_off(house: ApiHouse) -> None:
+def test_a_client_that_does_not_read_while_its_next_request_waits_is_disconnected(house: ApiHouse) -> None:
     client = pipelined_gets(house, 2)
     client.transport.block()
     house.pass_time(http.REQUEST_TIMEOUT_S + 1)
@@ -159,7 +159,7 @@ def test_a_content_length_of_thousands_of_digits_is_a_bad_request(house: ApiHous
     assert (client.answer()[0], client.transport.disconnecting) == (400, True)
 
 
-def test_a_fault_of_ours_shows_no_traceback(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_shows_no_traceback(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> None:
         raise ZeroDivisionError("secret")
 
@@ -169,7 +169,7 @@ def test_a_fault_of_ours_shows_no_traceback(house: ApiHouse, monkeypatch: pytest
     assert "secret" not in json.dumps(content)
 
 
-def test_a_stream_that_does_not_take_its_end_is_cut_off(house: ApiHouse) -> None:
+def test_a_client_that_does_not_read_the_end_of_its_stream_is_disconnected(house: ApiHouse) -> None:
     client = house.dial()
     client.send("watch?key=/a")
     house.settle()

@@ -69,7 +69,7 @@ def test_the_token_is_the_revision_that_created_the_contender(house: ApiHouse, s
     assert house.done("get", {"key": path.decode()})["item"]["create_revision"] == held
 
 
-def test_those_who_wait_are_served_in_their_order(house: ApiHouse, session: str, other: str) -> None:
+def test_waiters_get_the_lock_in_order(house: ApiHouse, session: str, other: str) -> None:
     first, second, third = acquire(house, session), acquire(house, other), acquire(house, session)
     tokens = [token(first)]
     assert not second.is_answered
@@ -95,7 +95,7 @@ def test_nobody_releases_the_lock_of_another_session(house: ApiHouse, session: s
     assert info(house)["holder"]["token"] == held
 
 
-def test_who_does_not_get_it_in_time_leaves_the_line(house: ApiHouse, session: str, other: str) -> None:
+def test_a_waiter_that_times_out_leaves_the_queue(house: ApiHouse, session: str, other: str) -> None:
     token(acquire(house, session))
     waiting = acquire(house, other, timeout_ms=5_000)
     house.pass_time(6)
@@ -104,7 +104,7 @@ def test_who_does_not_get_it_in_time_leaves_the_line(house: ApiHouse, session: s
     assert len(children(house)) == 1
 
 
-def test_who_does_not_wait_is_told_at_once(house: ApiHouse, session: str, other: str) -> None:
+def test_an_attempt_with_timeout_0_is_answered_at_once(house: ApiHouse, session: str, other: str) -> None:
     token(acquire(house, session))
     waiting = acquire(house, other, timeout_ms=0)
     house.settle()
@@ -112,7 +112,7 @@ def test_who_does_not_wait_is_told_at_once(house: ApiHouse, session: str, other:
     assert len(children(house)) == 1
 
 
-def test_a_client_that_goes_away_leaves_the_line(house: ApiHouse, session: str, other: str) -> None:
+def test_a_client_that_disconnects_leaves_the_queue(house: ApiHouse, session: str, other: str) -> None:
     held = token(acquire(house, session))
     waiting, last = acquire(house, other), acquire(house, other)
     waiting.drop()
@@ -122,7 +122,7 @@ def test_a_client_that_goes_away_leaves_the_line(house: ApiHouse, session: str, 
     assert last.is_answered
 
 
-def test_a_client_that_goes_away_before_it_stands_in_line_never_does(house: ApiHouse, session: str) -> None:
+def test_a_client_that_disconnects_early_is_never_queued(house: ApiHouse, session: str) -> None:
     client = house.dial()
     client.send("lock/acquire", {"session": session, "lock": LOCK})
     client.drop()
@@ -167,7 +167,9 @@ def test_an_attempt_that_was_taken_over_hears_of_it(house: ApiHouse, session: st
     assert token(second)
 
 
-def test_who_was_taken_over_is_not_told_that_it_has_left_the_line(house: ApiHouse, session: str, other: str) -> None:
+def test_a_superseded_attempt_is_not_reported_as_having_left_the_queue(
+    house: ApiHouse, session: str, other: str
+) -> None:
     token(acquire(house, other))
     first = acquire(house, session, timeout_ms=1_000, contender=contender(1))
     acquire(house, session, contender=contender(1))
@@ -183,7 +185,9 @@ def break_off_while_taking_over(house: ApiHouse, session: str) -> None:
     house.settle()
 
 
-def test_who_goes_away_while_it_takes_a_place_over_leaves_the_line(house: ApiHouse, session: str, other: str) -> None:
+def test_a_client_that_disconnects_during_a_takeover_leaves_the_queue(
+    house: ApiHouse, session: str, other: str
+) -> None:
     token(acquire(house, other))
     first = acquire(house, session, contender=contender(1))
     break_off_while_taking_over(house, session)
@@ -234,7 +238,9 @@ def test_a_request_that_came_in_line_late_does_not_inherit_the_lock(house: ApiHo
     assert children(house) == []
 
 
-def test_who_may_not_read_its_own_contender_can_still_leave(house: ApiHouse, session: str, other: str) -> None:
+def test_a_client_that_may_not_read_its_own_contender_can_still_leave(
+    house: ApiHouse, session: str, other: str
+) -> None:
     held = token(acquire(house, other))
     acl = [{"scheme": "world", "id": "anyone", "perms": ["write"]}]
     assert acquire(house, session, timeout_ms=0, acl=acl).answer()[1]["error"]["code"] == "lock_timeout"
@@ -262,7 +268,9 @@ def test_what_an_earlier_request_creates_late_is_taken_over_as_well(house: ApiHo
     assert len(children(house)) == 1
 
 
-def test_a_fault_of_ours_leaves_nobody_in_line(house: ApiHouse, session: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_leaves_no_contender_in_the_queue(
+    house: ApiHouse, session: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def fail(*_: object) -> None:
         raise KeyError
 
@@ -271,12 +279,12 @@ def test_a_fault_of_ours_leaves_nobody_in_line(house: ApiHouse, session: str, mo
     assert children(house) == []
 
 
-def test_a_full_disk_is_told_at_once(house: ApiHouse, session: str) -> None:
+def test_a_full_disk_is_reported_at_once(house: ApiHouse, session: str) -> None:
     house.replica.writable = False
     assert acquire(house, session).answer()[1]["error"]["code"] == "disk_full"
 
 
-def test_who_waits_is_answered_in_time_although_it_cannot_leave_the_line_yet(
+def test_a_waiter_is_answered_in_time_although_it_cannot_leave_the_queue_yet(
     house: ApiHouse, session: str, other: str
 ) -> None:
     token(acquire(house, session))
@@ -348,7 +356,7 @@ def test_a_guarded_write_fails_without_the_lock(house: ApiHouse, session: str) -
     assert not house.done("txn", write)["succeeded"]
 
 
-def test_it_tells_who_holds_and_since_when(house: ApiHouse, session: str) -> None:
+def test_info_names_the_holder_and_when_it_got_the_lock(house: ApiHouse, session: str) -> None:
     acquire(house, session, value=b64(b"host-1"))
     holder = info(house)["holder"]
     assert holder["value"] == b64(b"host-1")
@@ -556,7 +564,7 @@ def pair_in_line(house: ApiHouse) -> tuple[list[str], int]:
     return pair, house.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})["revision"]
 
 
-def test_who_has_two_znodes_in_line_is_told_once(house: ApiHouse) -> None:
+def test_a_contender_with_two_znodes_is_reported_once(house: ApiHouse) -> None:
     pair, held = pair_in_line(house)
     told = info(house)
     assert (told["holder"]["key"], told["holder"]["token"], told["waiting"]) == (pair[0], held, 0)
@@ -583,10 +591,10 @@ def test_half_a_contender_holds_nothing_and_is_waited_for(house: ApiHouse, other
 class TestLocksAreTheSame:
     """Locks behave the same when their parent counts as wide."""
 
-    test_served = staticmethod(test_those_who_wait_are_served_in_their_order)
-    test_given_up = staticmethod(test_who_does_not_get_it_in_time_leaves_the_line)
+    test_served = staticmethod(test_waiters_get_the_lock_in_order)
+    test_given_up = staticmethod(test_a_waiter_that_times_out_leaves_the_queue)
     test_expired = staticmethod(test_a_session_that_ends_frees_its_locks_and_places)
     test_taken_over = staticmethod(test_a_repeated_attempt_takes_the_place_over)
     test_deleted = staticmethod(test_a_contender_that_somebody_deletes_hears_of_it)
     test_recipes = staticmethod(test_kazoo_and_curator_wait_for_a_lock_taken_here)
-    test_two_znodes = staticmethod(test_who_has_two_znodes_in_line_is_told_once)
+    test_two_znodes = staticmethod(test_a_contender_with_two_znodes_is_reported_once)

@@ -102,7 +102,7 @@ def test_the_past_can_be_read(house: ApiHouse) -> None:
     assert house.refused("get", {"key": "/a", "revision": first - 1}) == "no_such_key"
 
 
-def test_there_is_no_reading_of_the_future(house: ApiHouse) -> None:
+def test_a_read_of_a_future_revision_is_refused(house: ApiHouse) -> None:
     revision = house.put("/a")
     status, content = house.ask("get", {"key": "/a", "revision": revision + 1})
     assert (status, content["error"]["code"], content["error"]["newest"]) == (400, "future_revision", revision)
@@ -225,7 +225,7 @@ def test_a_sequential_key_may_be_a_number_alone(house: ApiHouse) -> None:
     assert house.refused("txn", {"then": [op]}) == "bad_request"
 
 
-def test_sequential_keys_are_told(house: ApiHouse) -> None:
+def test_the_response_names_sequential_keys(house: ApiHouse) -> None:
     op = {"op": "create", "key": "/n-", "value": "", "sequential": True}
     results = house.done("txn", {"then": [op, op]})["results"]
     assert [result["key"] for result in results] == ["/n-0000000000", "/n-0000000001"]
@@ -283,7 +283,7 @@ def test_requests_of_several_people_do_not_mix(house: ApiHouse) -> None:
 
 
 @pytest.mark.parametrize("authorization", ["Bearer x", "Basic %%%", "Basic " + "x" * 12_000])
-def test_an_authorization_that_is_none_is_refused(house: ApiHouse, authorization: str) -> None:
+def test_a_malformed_authorization_is_refused(house: ApiHouse, authorization: str) -> None:
     status, content = house.ask("get", {"key": "/"}, headers={"Authorization": authorization})
     assert (status, content["error"]["code"]) == (401, "auth_failed")
 
@@ -303,7 +303,7 @@ def test_a_transaction_that_is_on_its_way_when_the_member_stops_may_have_been_ca
     assert len(house.member.tree.children[b"/queue"]) == 1
 
 
-def test_one_that_waits_for_room_when_the_disk_fills_is_refused_for_that() -> None:
+def test_a_queued_transaction_gets_disk_full_when_the_disk_fills() -> None:
     house = ApiHouse(**{"limits.outstanding_per_connection": 2})
     clients = [house.dial() for _ in range(3)]
     for number, client in enumerate(clients):
@@ -317,7 +317,7 @@ def test_one_that_waits_for_room_when_the_disk_fills_is_refused_for_that() -> No
     assert answers[2][1]["error"]["code"] == "disk_full"
 
 
-def test_that_a_key_is_not_there_is_told_of_a_revision(house: ApiHouse) -> None:
+def test_no_such_key_carries_the_revision_of_the_read(house: ApiHouse) -> None:
     error = house.ask("get", {"key": "/none"})[1]["error"]
     assert error["code"] == "no_such_key"
     assert (error["revision"], error["consistency"]) == (house.member.state.zxid, "linearizable")

@@ -195,17 +195,20 @@ def test_a_table_that_cannot_be_made_leaves_no_transaction(guard: FencingGuard, 
         assert balance(other) == 7
 
 
-def test_the_table_is_made_in_a_pipeline(guard: FencingGuard, database: Database) -> None:
+def test_the_table_is_made_in_a_pipeline(database: Database) -> None:
     for connect in (database.connect, database.connect_plain):
-        with closing(connect()) as connection:
+        table = f"tokens_{uuid.uuid4().hex}"
+        guard = FencingGuard(database.paramstyle, table)
+        with closing(connect()) as connection, closing(database.connect()) as other:
             with getattr(connection, "pipeline", nullcontext)():
                 guard.create_table(connection)
             connection.commit()
+            assert execute(other, f"SELECT object, token FROM {table}") == []
 
 
 @only("postgresql")
-def test_who_waits_for_the_table_may_be_interrupted(database: Database) -> None:
-    """What interrupted it is told, not what could not be done after it. SQLite lets nobody interrupt who waits."""
+def test_waiting_for_the_table_can_be_interrupted(database: Database) -> None:
+    """The interrupt is raised, not an error of the cleanup after it. SQLite's wait cannot be interrupted."""
     guard = FencingGuard(database.paramstyle, "tokens_of_one")
     with closing(database.connect()) as first, closing(database.connect()) as second:
         guard.create_table(first)

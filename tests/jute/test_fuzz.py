@@ -37,13 +37,13 @@ def decode_or_refuse(cls: type[Record], data: bytes, start: int = 0, end: int | 
 
 @many
 @given(any_class, st.binary(max_size=200))
-def test_any_bytes(cls: type[Record], data: bytes) -> None:
+def test_any_bytes_are_decoded_or_refused(cls: type[Record], data: bytes) -> None:
     decode_or_refuse(cls, data)
 
 
 @many
 @given(any_class, st.lists(odd_numbers | st.integers(0, 30), max_size=30), st.binary(max_size=3))
-def test_any_odd_numbers(cls: type[Record], numbers: list[int], tail: bytes) -> None:
+def test_boundary_numbers_are_decoded_or_refused(cls: type[Record], numbers: list[int], tail: bytes) -> None:
     decode_or_refuse(cls, b"".join([i4(number) for number in numbers]) + tail)
 
 
@@ -68,14 +68,22 @@ def test_a_record_in_the_midst_of_other_bytes(value: Record, before: bytes, behi
 
 
 @many
-@given(st.lists(st.binary(max_size=40) | odd_numbers.map(i4), max_size=12))
-def test_any_stream(pieces: list[bytes]) -> None:
-    splitter = FrameSplitter(64)
-    payload_bytes = 0
-    for piece in pieces:
+@given(st.lists(st.binary(max_size=64), max_size=6), st.binary(max_size=40) | odd_numbers.map(i4), st.integers(1, 80))
+def test_a_stream_yields_every_frame_up_to_the_first_bad_or_incomplete_one(
+    sent: list[bytes], noise: bytes, piece_bytes: int
+) -> None:
+    stream = b"".join(i4(len(payload)) + payload for payload in sent) + noise
+    splitter, received, is_refused = FrameSplitter(64), [], False
+    for start in range(0, len(stream), piece_bytes):
         try:
-            payloads = splitter.feed(piece)
+            received += splitter.feed(stream[start : start + piece_bytes])
         except FrameTooLong as error:
-            payloads = error.payloads
-        payload_bytes += sum([4 + len(payload) for payload in payloads])
-    assert payload_bytes <= sum([len(piece) for piece in pieces])
+            received += error.payloads
+            is_refused = True
+    assert received[: len(sent)] == sent
+    consumed = b"".join(i4(len(payload)) + payload for payload in received)
+    assert stream.startswith(consumed)
+    rest = stream[len(consumed) :]
+    next_length = int.from_bytes(rest[:4]) if len(rest) >= 4 else 0
+    assert is_refused == (next_length > 64)
+    assert len(rest) < 4 + next_length

@@ -16,7 +16,6 @@ from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendResponse, EntryKind, VoteResponse
 from znoded.zab_raft.errors import CheckpointFailed, DirectoryError, LogDamaged
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.log import Readies, Restart
 from znoded.zab_raft.storage.segment import HEADER_BYTES
 
 
@@ -363,9 +362,15 @@ def test_writes_that_wait_are_joined_to_one_record(quick_path: Path) -> None:
     for _ in range(5):
         cell.write(1)
     assert len(cell[2].log_thread.waiting) == 2
-    cell[2].log_thread.release()
+    cell[2].log_thread.write_one()
+    cell[2].log_thread.write_one()
     cell.run(0.001)
-    assert all(isinstance(batch, Readies | Restart) for batch in cell[2].log_thread.waiting)
+    last_index = cell[1].replica.applied_index
+    assert [(batch.first_index, batch.last_index) for batch in cell[2].log_thread.waiting] == [
+        (last_index - 2, last_index)
+    ]
+    cell[2].log_thread.release()
+    cell.settle()
     cell.check()
     restart(cell, 2)
     cell.check()

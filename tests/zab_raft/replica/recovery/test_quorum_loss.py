@@ -100,7 +100,7 @@ def test_others_join_the_new_cell_with_empty_directories(quick_path: Path) -> No
     cell.write(1, 3)
 
 
-def test_learner_can_go_on_too(quick_path: Path) -> None:
+def test_learner_can_be_recovered(quick_path: Path) -> None:
     cell = Cell(quick_path, members=1).start()
     assert cell[1].replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2L"))
     cell.join(2)
@@ -113,7 +113,7 @@ def test_learner_can_go_on_too(quick_path: Path) -> None:
     assert len(start_alone(cell, cell[2]).journal.effects) > 3
 
 
-def test_renewed_cell_can_be_renewed_again(quick_path: Path) -> None:
+def test_recovered_cluster_can_be_recovered_again(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     member = lose_majority(cell)
@@ -134,7 +134,7 @@ def test_peers_of_the_old_cell_are_forgotten(quick_path: Path) -> None:
     assert not (member.directory / "peers").exists()
 
 
-def test_start_tells_of_it(quick_path: Path) -> None:
+def test_start_logs_who_recovered_the_cluster_and_when(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()
     member = lose_majority(cell)
@@ -150,7 +150,7 @@ def test_start_tells_of_it(quick_path: Path) -> None:
     assert "server.2=127.0.0.1:3002:4002:participant;127.0.0.1:2002" in line
 
 
-def test_what_is_no_survivor_is_refused_and_nothing_is_made(quick_path: Path) -> None:
+def test_directory_of_no_cluster_member_is_refused_and_nothing_is_created(quick_path: Path) -> None:
     with pytest.raises(DirectoryError, match="it has no file `meta`"):
         survivor(quick_path / "nowhere")
     assert not (quick_path / "nowhere").exists()
