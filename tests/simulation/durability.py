@@ -65,7 +65,7 @@ def _last_record_is_damaged(run: Scenario) -> None:
         follower.start()
         run.machines[3].start()
         run.let_pass(WHILE_S)
-    require(run.leader() is None, "D2", "a member without the last write is elected")
+    require(run.leader() is None, "acknowledged entries are durable", "a member without the last write is elected")
     run.is_quiet = False
     _go_on_with(run, [1])
 
@@ -93,7 +93,7 @@ def _shrink(staying: set[int], at: int, back: set[int], run: Scenario, demotes: 
         return any(_voters_shown(each) == staying for each in run.machines.values())
 
     run.let_pass(ANSWER_S, until=(lambda: answers) if run.seed % 2 else is_shown)
-    require(is_shown() and all(isinstance(each, list) for each in answers), "L1", f"the change fails: {answers}")
+    require(is_shown() and all(isinstance(each, list) for each in answers), "liveness", f"the change fails: {answers}")
     run.disk_faults.cut_all_power()
     if not demotes:
         for number in leaving:

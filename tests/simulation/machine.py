@@ -235,7 +235,11 @@ class Machine:
 
     def _rejoin(self, why: str) -> None:
         self.simulation.reached["rejoin"] += 1
-        require(self.is_former_member, "O1", f"member {self.number} gives up a raft id that was not removed: {why}")
+        require(
+            self.is_former_member,
+            "one writable cluster",
+            f"member {self.number} gives up a raft id that was not removed: {why}",
+        )
         self.stop(then=self.start)
 
     def make_replica(self, config: Config, reactor: Any) -> ObservedReplica:
@@ -306,7 +310,7 @@ class Machine:
         else:
             is_repaired = self is self.simulation.disk_faults.victim and isinstance(error, StateDiverged)
             text = f"member {self.number} ends by itself: {self.simulation.last_words}"
-            require(self.disk.fails or is_repaired, "D14", text)
+            require(self.disk.fails or is_repaired, "only a disk fault stops a member", text)
         self.world.at(0, f"{self.number} exits", partial(self._exit, process))
 
     def _exit(self, process: Process, then: Callable[[], None] = lambda: None) -> None:
@@ -429,7 +433,11 @@ class Machine:
         self.simulation.features.backpressure.look(self)
         voter.applied_index = max(voter.applied_index, node.applied_index)
         leads = self.replica.leads
-        require(not leads or self.is_in_cluster, "O1", f"member {self.number} leads a cluster that was given up")
+        require(
+            not leads or self.is_in_cluster,
+            "one writable cluster",
+            f"member {self.number} leads a cluster that was given up",
+        )
         if leads and not self._led:
             self.leads_since_s = self.world.now_s
         self._led = leads
@@ -452,27 +460,47 @@ class Machine:
         self.simulation.reached["given-up member is back"] += cluster.is_given_up
         if node.raft.floor != NO_FLOOR and (configurations := cluster.configurations_since(voter.applied_index)):
             has_others = any(each.deciders - {voter.id} for each in configurations)
-            require(has_others, "D2", f"member {self.number} is the only voter, and discards its data for a repair")
+            require(
+                has_others,
+                "acknowledged entries are durable",
+                f"member {self.number} is the only voter, and discards its data for a repair",
+            )
         before = voter.disk
         log = node.raft.log
         state = before.hard_state
-        require(node.term >= state.term, "D3", f"the term goes back to {node.term} from {state.term}")
+        require(node.term >= state.term, "term is durable", f"the term goes back to {node.term} from {state.term}")
         if node.term == state.term and state.vote:
-            require(node.raft.vote == state.vote, "D1", f"the vote for {state.vote} is forgotten")
+            require(node.raft.vote == state.vote, "vote is durable", f"the vote for {state.vote} is forgotten")
         snapshot = log.stored.snapshot
         end = (before.term(before.last_index) or before.snapshot.term, before.last_index)
         if node.raft.floor != NO_FLOOR and snapshot.index < before.last_index:
             promised = max(node.raft.floor, (log.last_term, log.last_index))
-            require(promised >= end, "D2", f"the log ended at {end}, the repair keeps only {promised}")
+            require(
+                promised >= end,
+                "acknowledged entries are durable",
+                f"the log ended at {end}, the repair keeps only {promised}",
+            )
         elif before.term(snapshot.index) not in (None, snapshot.term):
             # It took the place of entries that were never committed, and the log was not begun behind it any more.
             committed_term, _ = self.history.committed[snapshot.index]
-            require(snapshot.term == committed_term, "D2", f"{snapshot}, but {committed_term} is committed there")
+            require(
+                snapshot.term == committed_term,
+                "acknowledged entries are durable",
+                f"{snapshot}, but {committed_term} is committed there",
+            )
         elif snapshot.index <= before.last_index:
-            require(log.last_index >= before.last_index, "D2", f"{before.last_index} is gone, {log.last_index} is left")
+            require(
+                log.last_index >= before.last_index,
+                "acknowledged entries are durable",
+                f"{before.last_index} is gone, {log.last_index} is left",
+            )
             last_term = before.term(before.last_index)
             found_term = log.term(before.last_index)
-            require(last_term in (None, found_term), "D2", f"the end of the log has term {found_term}, not {last_term}")
+            require(
+                last_term in (None, found_term),
+                "acknowledged entries are durable",
+                f"the end of the log has term {found_term}, not {last_term}",
+            )
         disk = Durable(log.stored.snapshot)
         disk.entries = self._unread_entries(log.stored)
         disk.entries += log.stored.slice(max(snapshot.index + 1, log.first_index), log.last_index + 1)

@@ -76,7 +76,7 @@ class Scenario(Simulation):
                 return
             act()
             self.let_pass(1.0, until)
-        require(False, "L1", f"no {what}")
+        require(False, "liveness", f"no {what}")
 
     def reach(self, what: str, act: Callable[[], object] = lambda: None) -> None:
         before = self.reached[what]
@@ -210,7 +210,7 @@ def _newest_backup_at_a_late_observer(run: Scenario) -> None:
     late.has_rehearsed = True
     late.start()
     run.let_pass(WHILE_S)
-    require(not late.has_entered, "O2", "the newest backup is set aside")
+    require(not late.has_entered, "bootstrap keeps the data", "the newest backup is set aside")
 
 
 def _rejoin(run: Scenario) -> None:
