@@ -85,6 +85,15 @@ nav:
       - reference/configuration.md
       - reference/limits.md
       - reference/metrics.md
+      - reference/admin-routes.md
+      - reference/authentication.md
+      - reference/membership.md
+      - reference/tenant-policies.md
+      - reference/backups.md
+      - reference/container-image.md
+      - reference/process.md
+      - reference/log-events.md
+      - reference/upgrade-notes.md
       - internals/consistency-checks.md
       - reference/performance.md
       - reference/public-api.md

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 
 PAGE = (ROOT / "docs" / "operate/resizing.md").read_text()
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
-REPLACE, ADD, REMOVE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)
+ADD, REMOVE, REPLACE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)
 DEADLINE_S = 60
 
 

@@ -22,7 +22,7 @@ def server(start_server):
 
 
 def test_the_example_policy_is_valid():
-    (text,) = re.findall(r"```json\n(.*?)```", (ROOT / "docs/operate/tenants.md").read_text(), re.S)
+    (text,) = re.findall(r"```json\n(.*?)```", (ROOT / "docs/reference/tenant-policies.md").read_text(), re.S)
     assert parse_policy(b"billing", text.encode()).writes_per_second == 50
 
 

@@ -1,0 +1,24 @@
+"""docs/reference/admin-routes.md lists the routes that are served."""
+
+import re
+
+from tests.support.server_process import ROOT
+from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
+from znoded.http.route import RunsOn
+
+PROCESSES = {"all": RunsOn.ALL, "server": RunsOn.SERVER, "member": RunsOn.CLUSTER_MEMBER, "proxy": RunsOn.PROXY}
+
+
+def test_each_route_is_listed_with_its_access_rule_and_its_processes():
+    page = (ROOT / "docs/reference/admin-routes.md").read_text()
+    listed = {
+        (method, path, rule, process)
+        for routes, rule, at in re.findall(r"^\| (`(?:GET|POST) [^|]+)\| (\w+) \| (\w+) \|", page, re.MULTILINE)
+        for method, path in re.findall(r"`(\w+) ([^`?]+)", routes)
+        for process in PROCESSES[at]
+    }
+    assert listed == {
+        (route.method, route.path, route.access.name.lower(), process)
+        for route in (*ROUTES, *CELLS_ROUTES)
+        for process in route.runs_on
+    }
