@@ -19,11 +19,11 @@ from tests.support.ports import free_ports
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminError, admin_client
-from znoded.cli.migrate.failure import frozen_text
-from znoded.cli.migrate.member import Member
 from znoded.command import main
 from znoded.migrate.in_place.edits import with_private_port, without_client_ports
+from znoded.migrate.in_place.failure import frozen_text
 from znoded.migrate.in_place.handover import PORTS_TAKEN
+from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.plan import make_plan
 from znoded.migrate.in_place.ports import port_count
@@ -139,10 +139,10 @@ def test_an_undo_that_fails_and_cannot_thaw_the_cluster_says_that_it_is_frozen(r
     assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
     WorkDir(tmp_path / "znoded").record(Mark.AGREED)
     with (
-        patch("znoded.cli.migrate.run.next_step", lambda *seen: next_step(*seen) if seen[0].failures else step),
+        patch("znoded.migrate.in_place.run.next_step", lambda *seen: next_step(*seen) if seen[0].failures else step),
         patch.object(Member, "answers", return_value=True),
         patch.object(Member, "cluster", return_value=Cluster("frozen", 9, False, Board(1, is_undoing=True))),
-        patch("znoded.cli.migrate.member.admin_client", return_value=MagicMock()),
+        patch("znoded.migrate.in_place.member.admin_client", return_value=MagicMock()),
         patch.object(OldFiles, "import_export", side_effect=OSError(errno.ENOSPC, "No space left")),
     ):
         status, output = run(*COMMANDS, "--yes", "--undo", "--command-timeout", "10ms")
@@ -160,11 +160,11 @@ def test_a_refused_freeze_is_announced_once_and_says_how_to_pass_the_check(run, 
     WorkDir(tmp_path / "znoded").record(Mark.AGREED)
     steps = [*[Step(Action.FREEZE, "freezing")] * 3, Step(Action.GIVE_UP, "enough")]
     with (
-        patch("znoded.cli.migrate.run.next_step", side_effect=steps),
-        patch("znoded.cli.migrate.run.take_step", side_effect=click.ClickException("[stray-writes]")),
-        patch("znoded.cli.migrate.run.RETRY_S", 0),
-        patch("znoded.cli.migrate.commands.REMINDER_S", 0),
-        patch("znoded.cli.migrate.member.admin_client", return_value=MagicMock()),
+        patch("znoded.migrate.in_place.run.next_step", side_effect=steps),
+        patch("znoded.migrate.in_place.run.take_step", side_effect=click.ClickException("[stray-writes]")),
+        patch("znoded.migrate.in_place.run.RETRY_S", 0),
+        patch("znoded.migrate.in_place.commands.REMINDER_S", 0),
+        patch("znoded.migrate.in_place.member.admin_client", return_value=MagicMock()),
         patch.object(Member, "answers", return_value=True),
         patch.object(Member, "cluster", return_value=Cluster("following", 9, True, Board(1, is_undoing=True))),
     ):

@@ -20,9 +20,9 @@ from tests.support.ports import free_ports
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import admin_client
-from znoded.cli.migrate.peers import Peers
 from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.handover import PORTS_TAKEN
+from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import make_plan
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.processes import arguments_of, ends_with_terminal, member_pid

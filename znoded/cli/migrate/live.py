@@ -138,8 +138,8 @@ def run(
     After a crash or an error, the same command goes on where it was.
     """
     require_linux("znoded migrate run")  # it finds processes in /proc
-    from znoded.cli.migrate.commands import Options  # these load the server, which the other commands do not need
-    from znoded.cli.migrate.start import Choices, run_migration
+    from znoded.migrate.in_place.commands import Options  # these load the server, which the other commands do not need
+    from znoded.migrate.in_place.start import Choices, run_migration
 
     if not dry_run and (restart_command is None or stop_command is None):
         raise click.UsageError("--restart-command and --stop-command are needed, except for --dry-run")

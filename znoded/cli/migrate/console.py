@@ -7,10 +7,10 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-from znoded.cli.migrate.commands import Options
-from znoded.cli.migrate.member import Member
 from znoded.config.zookeeper_data import ASIDE, FENCE
+from znoded.migrate.in_place.commands import Options
 from znoded.migrate.in_place.edits import LOOPBACK
+from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.round_trip import round_trips_s

@@ -11,18 +11,18 @@ from http.client import HTTPException
 import click
 
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.migrate.commands import POLL_S, Commands, Options, Progress
+from znoded.cli.migrate.console import done_lines, undone_lines
 from znoded.cli.migrate.export import CHUNK_BYTES
-from znoded.cli.migrate.failure import failure_text, frozen_text, state_lines
 from znoded.cli.migrate.live import ask, take_step, verdict_lines
-from znoded.cli.migrate.member import Member
-from znoded.cli.migrate.peers import Peers
-from znoded.cli.migrate.text import done_lines, undone_lines
 from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import rendezvous
+from znoded.migrate.in_place.commands import POLL_S, Commands, Options, Progress
+from znoded.migrate.in_place.failure import failure_text, frozen_text, state_lines
+from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
+from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan, address_of, host_of
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.steps import (

@@ -17,16 +17,16 @@ from pathlib import Path
 
 from znoded.access.operator import TOKEN_BYTES, TOKEN_FILE
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
-from znoded.cli.migrate.commands import POLL_S, Options, Progress
-from znoded.cli.migrate.peers import Peers
 from znoded.cli.migrate.terminal import Terminal
 from znoded.cli.signals import was_terminated
 from znoded.jute.primitives import Reader
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import rendezvous
+from znoded.migrate.in_place.commands import POLL_S, Options, Progress
 from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.log_writer import ROTATE_BYTES
+from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan
 from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
 from znoded.migrate.in_place.steps import Cluster

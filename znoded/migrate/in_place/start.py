@@ -12,18 +12,18 @@ from typing import BinaryIO
 
 import click
 
-from znoded.cli.migrate.commands import POLL_S, Options, Progress
-from znoded.cli.migrate.failure import failure_text
-from znoded.cli.migrate.run import Run
+from znoded.cli.migrate.console import plan_lines, undo_lines
 from znoded.cli.migrate.terminal import outliving_the_terminal
-from znoded.cli.migrate.text import plan_lines, undo_lines
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import ConfigError
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.commands import POLL_S, Options, Progress
+from znoded.migrate.in_place.failure import failure_text
 from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, nearest_existing, work_dir_of
 from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import check_syntax, may_enter
+from znoded.migrate.in_place.run import Run
 from znoded.migrate.in_place.steps import SERVING_MODES
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 from znoded.net.tls.contexts import TlsFilesError
