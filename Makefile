@@ -43,7 +43,7 @@ AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.
 	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
 	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py
 # The libraries and the client commands.
-SERVER_ONLY := $(addprefix migrate/,commands.py failure.py member.py peers.py run.py start.py text.py) backup/recover.py backup/restore.py
+SERVER_ONLY := migrate/console.py backup/recover.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py))
 

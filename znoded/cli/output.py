@@ -11,7 +11,8 @@ import os
 import shutil
 import sys
 import textwrap
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -56,6 +57,15 @@ def print_json(value: object, *, one_line: bool = False) -> None:
 def warn(text: str) -> None:
     """Print one line on standard error."""
     print(printable(text), file=sys.stderr)
+
+
+@contextmanager
+def failing_on(kind: type[Exception]) -> Iterator[None]:
+    """Within the block, such an error ends the command with its message and status 1."""
+    try:
+        yield
+    except kind as error:
+        raise click.ClickException(str(error)) from error
 
 
 def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:

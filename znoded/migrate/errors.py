@@ -1,10 +1,18 @@
-"""Why ZooKeeper's data cannot be used."""
+"""The errors of a migration."""
 
 from __future__ import annotations
 
 
 class MigrationError(Exception):
     """The message names the cause and what to do, for the operator."""
+
+
+class RequestFailed(MigrationError):
+    """A request to a member's admin listener failed. `status` is that of the response, 0 if none came."""
+
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.status = status
 
 
 class Corrupt(MigrationError):

@@ -16,7 +16,7 @@ from tests.tree import world
 from tests.tree.following import CHECK, OLD, failed, multi
 from tests.tree.tenants import KEY, onboard
 from tests.tree.world import World, only
-from znoded.cli.migrate.live import rehearsal_lines
+from znoded.cli.migrate.client import rehearsal_lines
 from znoded.config import parse
 from znoded.config.schema import MigrateConfig
 from znoded.config.zoo_cfg import Translation

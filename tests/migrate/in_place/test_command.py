@@ -12,14 +12,15 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import MagicMock, patch
 
-import click
 import pytest
 
 from tests.support.ports import free_ports
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminError, admin_client
+from znoded.cli.migrate.client import MigrationClient
 from znoded.command import main
+from znoded.migrate.errors import RequestFailed
 from znoded.migrate.in_place.edits import with_private_port, without_client_ports
 from znoded.migrate.in_place.failure import frozen_text
 from znoded.migrate.in_place.handover import PORTS_TAKEN
@@ -142,7 +143,7 @@ def test_an_undo_that_fails_and_cannot_thaw_the_cluster_says_that_it_is_frozen(r
         patch("znoded.migrate.in_place.run.next_step", lambda *seen: next_step(*seen) if seen[0].failures else step),
         patch.object(Member, "answers", return_value=True),
         patch.object(Member, "cluster", return_value=Cluster("frozen", 9, False, Board(1, is_undoing=True))),
-        patch("znoded.migrate.in_place.member.admin_client", return_value=MagicMock()),
+        patch("znoded.cli.migrate.console.admin_client", return_value=MagicMock()),
         patch.object(OldFiles, "import_export", side_effect=OSError(errno.ENOSPC, "No space left")),
     ):
         status, output = run(*COMMANDS, "--yes", "--undo", "--command-timeout", "10ms")
@@ -161,10 +162,10 @@ def test_a_refused_freeze_is_announced_once_and_says_how_to_pass_the_check(run, 
     steps = [*[Step(Action.FREEZE, "freezing")] * 3, Step(Action.GIVE_UP, "enough")]
     with (
         patch("znoded.migrate.in_place.run.next_step", side_effect=steps),
-        patch("znoded.migrate.in_place.run.take_step", side_effect=click.ClickException("[stray-writes]")),
+        patch.object(MigrationClient, "take_step", side_effect=RequestFailed("[stray-writes]", 409)),
         patch("znoded.migrate.in_place.run.RETRY_S", 0),
-        patch("znoded.migrate.in_place.commands.REMINDER_S", 0),
-        patch("znoded.migrate.in_place.member.admin_client", return_value=MagicMock()),
+        patch("znoded.migrate.in_place.interface.REMINDER_S", 0),
+        patch("znoded.cli.migrate.console.admin_client", return_value=MagicMock()),
         patch.object(Member, "answers", return_value=True),
         patch.object(Member, "cluster", return_value=Cluster("following", 9, True, Board(1, is_undoing=True))),
     ):

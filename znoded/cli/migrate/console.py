@@ -1,23 +1,80 @@
-"""What `znoded migrate run` prints before it begins, and when it is done."""
+"""What `znoded migrate run` prints and asks, on a terminal that may be closed before the command ends."""
 
 from __future__ import annotations
 
 import difflib
+import os
 import shlex
-from collections.abc import Iterator
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
+from functools import partial
 from pathlib import Path
+from typing import Any, TextIO, cast
 
+import click
+
+from znoded.cli import signals
+from znoded.cli.connection.admin_client import admin_client
+from znoded.cli.migrate.client import MigrationClient, verdict_lines
 from znoded.config.zookeeper_data import ASIDE, FENCE
-from znoded.migrate.in_place.commands import Options
-from znoded.migrate.in_place.edits import LOOPBACK
-from znoded.migrate.in_place.member import Member
-from znoded.migrate.in_place.plan import Plan, address_of
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place import start
+from znoded.migrate.in_place.failure import failure_text
+from znoded.migrate.in_place.interface import Options
+from znoded.migrate.in_place.plan import Plan, address_of, work_dir_of
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.round_trip import round_trips_s
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 
-def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
+def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry: bool) -> None:
+    """Show the plan and, unless `is_dry`, carry it out. Raises click.ClickException or click.Abort."""
+    try:
+        work_dir = WorkDir(work_dir_of(zoo_cfg))
+        plan, is_new = start.find_plan(zoo_cfg, work_dir, choices, options.is_undo)
+        if plan is None:
+            click.echo(f"nothing to undo: there is no migration in {work_dir.path}")
+            return
+        if is_dry or is_new:
+            click.echo("\n".join(_undo_lines(plan, work_dir) if options.is_undo else _plan_lines(plan, options)))
+        if not is_dry:
+            start.check_commands(options)
+            _check_confirmation(options, work_dir)
+        for problem in start.problems_of(plan) if is_new else ():
+            if not is_dry:
+                raise MigrationError(problem)
+            click.echo(f"warning: {problem}")
+        if is_dry:
+            click.echo("dry run: nothing was changed")
+            return
+        with signals.interrupted_by_sigterm(), _outliving_the_terminal(partial(work_dir.has, Mark.AGREED)) as terminal:
+            start.carry_out(plan, work_dir, options, terminal, _connect)
+    except start.ERRORS as error:
+        raise click.ClickException(failure_text([error])) from error
+    except KeyboardInterrupt:  # click would print a newline, perhaps to a terminal that is gone
+        raise click.Abort from None
+
+
+def _connect(plan: Plan) -> MigrationClient:
+    return MigrationClient(partial(admin_client, plan.admin_address, None, plan.data_dir))
+
+
+def _check_confirmation(options: Options, work_dir: WorkDir) -> None:
+    """An undo asks now. A migration asks after the verification, and needs a terminal for that."""
+    if not start.needs_confirmation(options, work_dir):
+        return
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise MigrationError("there is no terminal to ask before ZooKeeper is restarted; add --yes to go on without")
+    if options.is_undo and not click.confirm("Restart the ZooKeeper servers, and hand the clients back to them?"):
+        raise MigrationError("nothing was changed")
+
+
+# ---- the plan
+
+
+def _plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     ports, offer = plan.ports, plan.offer
     clients = " and ".join(address_of(place, "*") for place in (offer.plain, offer.secure) if place)
     start = f"run: {options.start_command}" if options.start_command else "start the member without a supervisor"
@@ -28,7 +85,7 @@ def plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     if plan.log_dir:
         yield f"  log:            {plan.log_dir} (--log-dir)"
     yield f"  clients:        {clients}"
-    yield f"  admin listener: {LOOPBACK}:{ports.admin}"
+    yield f"  admin listener: {plan.admin_address}"
     yield f"  other machines: {ports.rendezvous} and {ports.peer} (each has two of {plan.first_port}-{last_port})"
     yield f"1. Meet the other machines, write the configuration, and {start}"
     yield f"2. Follow ZooKeeper and verify{'' if options.is_confirmed else '; ask before going on'}"
@@ -65,7 +122,7 @@ def _round_trip_text(measured_s: float | None) -> str:
     return "not measured (no answer)" if measured_s is None else f"{measured_s * 1000:.2f} ms"
 
 
-def undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
+def _undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
     yield "1. After a cutover: stop ZooKeeper, set its data aside, freeze the cluster, export it, start ZooKeeper"
     yield "2. In turn, the leader last: make the edits below, close the member's client ports, restart ZooKeeper"
     yield f"3. Stop the member, and rename {work_dir.path}"
@@ -74,36 +131,107 @@ def undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
 
 
 def _difference(path: str, before: str, after: str) -> Iterator[str]:
-    """Without context, which may have passwords."""
+    """A diff without context lines, which may have passwords."""
     for line in difflib.unified_diff(before.splitlines(), after.splitlines(), path, path, n=0, lineterm=""):
         yield "".join(filter(str.isprintable, line))
 
 
-# ---- the closing lines
+# ---- the terminal
 
 
-def done_lines(plan: Plan, member: Member, unused: list[str], is_finished: bool) -> Iterator[str]:
-    """`unused` are the options whose commands were not run."""
-    serve = f"znoded serve --config {shlex.quote(plan.config_path)}"
-    if unused:
-        yield f"Not run, because an earlier run had done that step: {', '.join(unused)}."
-    if member.is_unsupervised:
-        yield "NOT READY FOR A REBOOT: no supervisor runs the member, so nothing starts it after a reboot or a crash."
-        yield f"  1. Install and enable a unit that runs: {serve}"
-        yield "  2. Repeat this command with --start-command, which hands the member to that unit."
-        yield "  3. Disable ZooKeeper's unit (systemctl disable zookeeper)."
-    else:
-        yield f"For a reboot, enable the member's unit (systemctl enable znoded), which runs: {serve}"
-        yield "Disable ZooKeeper's unit (systemctl disable zookeeper)."
-    yield f"The member's data is in {' and '.join(plan.member_directories)}; never move or delete a directory above it."
-    if not is_finished:
-        yield f"You can go back with --undo until you run: znoded migrate finish {member.admin_options}"
+class Terminal:
+    """The `Console` of a run."""
+
+    def __init__(self) -> None:
+        self.has_terminal = self.is_lost = False
+
+    def say(self, text: str) -> None:
+        click.echo(text)
+
+    def warn(self, text: str) -> None:
+        click.echo(text, err=True)
+
+    def confirm(self, question: str) -> bool:
+        try:
+            return click.confirm(question)
+        except click.Abort:
+            raise KeyboardInterrupt from None
+
+    def was_terminated(self) -> bool:
+        return signals.was_terminated()
+
+    def show_verdict(self, verdict: dict[str, Any]) -> None:
+        self.say("\n".join(f"  {line}" for line in verdict_lines(verdict)))
+
+    def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:
+        directories = " and ".join(plan.member_directories)
+        serve = f"znoded serve --config {shlex.quote(plan.config_path)}"
+        if unused:
+            self.say(f"Not run, because an earlier run had done that step: {', '.join(unused)}.")
+        if not is_supervised:
+            self.say(
+                "NOT READY FOR A REBOOT: no supervisor runs the member, so nothing starts it after a reboot or a crash."
+            )
+            self.say(f"  1. Install and enable a unit that runs: {serve}")
+            self.say("  2. Repeat this command with --start-command, which hands the member to that unit.")
+            self.say("  3. Disable ZooKeeper's unit (systemctl disable zookeeper).")
+        else:
+            self.say(f"For a reboot, enable the member's unit (systemctl enable znoded), which runs: {serve}")
+            self.say("Disable ZooKeeper's unit (systemctl disable zookeeper).")
+        self.say(f"The member's data is in {directories}; never move or delete a directory above it.")
+        if not is_finished:
+            self.say(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
+
+    def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None:
+        """The log's directory has got the same suffix as the work directory."""
+        left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
+        left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
+        self.say("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")
+        self.say("Disable the member's unit, if it has one (systemctl disable znoded).")
+        self.say(f"When the undo has ended on every machine, you may delete {' and '.join(left)}.")
 
 
-def undone_lines(plan: Plan, work_dir: Path, renamed: Path) -> Iterator[str]:
-    """The log's directory has got the same suffix as the work directory."""
-    left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
-    left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
-    yield "For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper)."
-    yield "Disable the member's unit, if it has one (systemctl disable znoded)."
-    yield f"When the undo has ended on every machine, you may delete {' and '.join(left)}."
+class _Output:
+    """A stream that discards its text from the first error on."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+    def write(self, text: str) -> int:
+        try:
+            self._stream.write(text)
+            self._stream.flush()
+        except OSError:
+            with open(os.devnull, "wb") as nowhere:
+                os.dup2(nowhere.fileno(), self._stream.fileno())
+        return len(text)
+
+
+@contextmanager
+def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal]:
+    """Within the block output never fails, and SIGHUP raises KeyboardInterrupt unless `must_go_on`."""
+    terminal = Terminal()
+    with suppress(OSError), open(os.ctermid(), "rb"):
+        terminal.has_terminal = True
+
+    def hang_up(*_: object) -> None:
+        terminal.is_lost = True
+        if not must_go_on():
+            raise KeyboardInterrupt
+
+    before = signal.getsignal(signal.SIGHUP)
+    if before != signal.SIG_IGN:  # as under nohup
+        signal.signal(signal.SIGHUP, hang_up)
+    try:
+        with redirect_stdout(_guarded(sys.stdout)), redirect_stderr(_guarded(sys.stderr)):
+            yield terminal
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
+def _guarded(stream: TextIO | None) -> TextIO | None:
+    """A stream is None if the process began without it."""
+    return stream and cast(TextIO, _Output(stream))

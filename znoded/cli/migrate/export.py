@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from functools import partial
 from http.client import HTTPException
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client, admin_flags
-from znoded.cli.migrate.live import take_step, waive_option
+from znoded.cli.connection.admin_client import admin_client, admin_flags
+from znoded.cli.migrate.client import MigrationClient, waive_option
+from znoded.cli.output import failing_on
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.member.offline_tree import read_stopped
-from znoded.migrate.errors import MigrationError
+from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import check_target, check_writable, export_report, why_not_exportable, write_export
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.zab_raft.errors import StorageError
 
-CHUNK_BYTES = 1 << 20
 _COPY = (
     "Copy version-2 into the dataDir of every ZooKeeper server before you start any of them. First rename the old "
     "version-2 in dataDir and dataLogDir; leave the rest, which may hold a member's data."
@@ -35,6 +34,7 @@ _STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster g
 )
 @waive_option
 @admin_flags
+@failing_on(RequestFailed)
 def export(
     out_dir: str | None,
     live: bool,
@@ -54,18 +54,23 @@ def export(
     if waive and not live:
         raise click.UsageError("--waive needs --live")
     if abort:
-        told = take_step(admin_client(admin, auth, data_dir), "thaw", waive)
+        response = _client(admin, auth, data_dir).take_step("thaw", waive)
         click.echo(
-            f"the cluster orders writes again, at zxid {told['zxid']:#x}; delete the export and every copy of it"
+            f"the cluster orders writes again, at zxid {response['zxid']:#x}; delete the export and every copy of it"
         )
     elif out_dir is None:
         raise click.UsageError("Missing argument 'OUT_DIR'.")
     elif live:
-        _export_live(out_dir, admin_client(admin, auth, data_dir), waive)
+        _export_live(out_dir, _client(admin, auth, data_dir), waive)
     elif data_dir is None:
         raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
     else:
         _export_stopped(out_dir, data_dir)
+
+
+def _client(admin: str, auth: str | None, data_dir: str | None) -> MigrationClient:
+    client = admin_client(admin, auth, data_dir)
+    return MigrationClient(lambda: client)
 
 
 def _export_stopped(out_dir: str, data_dir: str) -> None:
@@ -86,22 +91,22 @@ def _export_stopped(out_dir: str, data_dir: str) -> None:
     click.echo("\n".join([*export_report(tree), _COPY]))
 
 
-def _export_live(out_dir: str, admin: AdminClient, waive: tuple[str, ...]) -> None:
+def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...]) -> None:
     try:
         check_target(out_dir)
         check_writable(out_dir)
     except (MigrationError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    told = take_step(admin, "freeze", waive)
-    zxid = told["zxid"]
+    response = admin.take_step("freeze", waive)
+    zxid = response["zxid"]
     try:
-        with interrupted_by_sigterm(), admin.open("GET", f"/migration/snapshot?zxid={zxid}") as response:
-            path = write_export(out_dir, zxid, iter(partial(response.read, CHUNK_BYTES), b""))
-    except (MigrationError, OSError, HTTPException, AdminError, KeyboardInterrupt) as error:
+        with interrupted_by_sigterm(), admin.snapshot(zxid) as chunks:
+            path = write_export(out_dir, zxid, chunks)
+    except (MigrationError, OSError, HTTPException, KeyboardInterrupt) as error:
         raise click.ClickException(f"nothing was exported: {str(error) or 'interrupted'}. {_STILL_FROZEN}") from error
-    click.echo(f"exported {told['znodes']} znodes and {told['sessions']} sessions at zxid {zxid:#x} to {path}")
-    click.echo("\n".join([*told["report"], _COPY]))
-    if told["follows"]:
+    click.echo(f"exported {response['znodes']} znodes and {response['sessions']} sessions at zxid {zxid:#x} to {path}")
+    click.echo("\n".join([*response["report"], _COPY]))
+    if response["follows"]:
         click.echo(
             "The cluster is frozen: writes wait. Start ZooKeeper without client ports, and the cluster follows it."
         )

@@ -1,62 +1,15 @@
-"""The options of `znoded migrate run`, the operator's commands among them, and the waits for their effects."""
+"""Runs the operator's --restart-command and --stop-command."""
 
 from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
 from typing import BinaryIO
 
-import click
-
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.interface import POLL_S, Options, Progress
 from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.work_dir import WorkDir
-
-POLL_S = 0.25
-#: A wait is reported again, with what the member knows about it, after this time.
-REMINDER_S = 20.0
-
-
-@dataclass(frozen=True, slots=True)
-class Options:
-    """Those of the command line that the plan does not keep."""
-
-    restart_command: str
-    stop_command: str
-    start_command: str | None
-    timeout_s: float
-    waive: tuple[str, ...]
-    is_confirmed: bool
-    is_undo: bool
-
-    @property
-    def after_timeout(self) -> str:
-        return f"within {self.timeout_s:g} s (--command-timeout)"
-
-    def until(self, condition: Callable[[], object]) -> bool:
-        """False if the timeout comes first."""
-        deadline_s = time.monotonic() + self.timeout_s
-        while not condition():
-            if time.monotonic() > deadline_s:
-                return False
-            time.sleep(POLL_S / 2)
-        return True
-
-
-class Progress:
-    """Prints each step once, and a long wait now and then."""
-
-    def __init__(self) -> None:
-        self._text, self._printed_s = "", 0.0
-
-    def show(self, text: str, details: Callable[[], list[str]] = list) -> None:
-        if text == self._text and time.monotonic() < self._printed_s + REMINDER_S:
-            return
-        lines = [f"{time.strftime('%X')} {text}", *(details() if text == self._text else ())]
-        self._text, self._printed_s = text, time.monotonic()
-        click.echo("\n  ".join(lines))
 
 
 class Commands:

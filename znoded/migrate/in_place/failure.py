@@ -4,24 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-import click
-
 from znoded.migrate.in_place.steps import Cluster, Freeze, Listens, Machine, freeze_of
 
 
 def failure_text(errors: Sequence[Exception]) -> str:
-    """The first is the cause. The others came while service was being restored."""
+    """The first error is the cause. The others came while service was being restored."""
     return "\nThen, while restoring service: ".join(dict.fromkeys(map(_text, errors)))
 
 
 def _text(error: Exception) -> str:
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}"
-    return error.message if isinstance(error, click.ClickException) else str(error)
+    return str(error)
 
 
 def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_options: str) -> Iterator[str]:
-    """For a machine that has agreed to the migration."""
+    """The state of the service and the ways out, for a machine that has agreed to the migration."""
     if cluster is None or cluster.phase == "switching":
         yield f"The cluster's state is not known here; znoded migrate status {admin_options} shows it."
         if is_undo:

@@ -16,15 +16,12 @@ from http import HTTPStatus
 from pathlib import Path
 
 from znoded.access.operator import TOKEN_BYTES, TOKEN_FILE
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
-from znoded.cli.migrate.terminal import Terminal
-from znoded.cli.signals import was_terminated
 from znoded.jute.primitives import Reader
-from znoded.migrate.errors import MigrationError
+from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.commands import POLL_S, Options, Progress
 from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.handover import PORTS_TAKEN
+from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.log_writer import ROTATE_BYTES
 from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan
@@ -36,26 +33,18 @@ from znoded.zab_raft.storage.files import Files
 
 
 class Member:
-    """Its methods raise MigrationError, OSError or click.ClickException."""
+    """The member's process. Its methods raise MigrationError or OSError."""
 
-    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress) -> None:
+    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress, admin: Admin) -> None:
         self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
-        self._admin_address = f"{LOOPBACK}:{plan.ports.admin}"
+        self._admin = admin
         self._log_path = work_dir.path / "member.log"
-        #: Has the --start-command that last brought the member up.
+        #: The file with the --start-command that last brought the member up.
         self._started_by = work_dir.path / "start-command"
         #: The detached member, if this run has started it.
         self._child: Process | None = None
 
     # ---- looking
-
-    @property
-    def admin(self) -> AdminClient:
-        return admin_client(self._admin_address, None, self._plan.data_dir)
-
-    @property
-    def admin_options(self) -> str:
-        return f"--admin {self._admin_address} --data-dir {shlex.quote(self._plan.data_dir)}"
 
     @property
     def has_ports(self) -> bool:
@@ -67,10 +56,10 @@ class Member:
             return probe.connect_ex((LOOPBACK, self._plan.ports.admin)) == 0
 
     def cluster(self) -> Cluster | None:
-        """None unless it has made a linearizable read."""
+        """The cluster's state by a linearizable read; None if the member cannot make one."""
         try:
-            fields = self.admin.json("POST", "/migration/in-place/look")["cluster"]
-        except AdminError as error:
+            fields = self._admin.json("POST", "/migration/in-place/look")["cluster"]
+        except RequestFailed as error:
             if error.status in (0, HTTPStatus.SERVICE_UNAVAILABLE):
                 return None
             raise
@@ -88,7 +77,7 @@ class Member:
 
     @property
     def is_unsupervised(self) -> bool:
-        """A supervisor may have a terminal itself, so --start-command is believed."""
+        """Whether nothing would restart the member. A supervisor may have a terminal, so --start-command counts."""
         if self.is_detached:
             return True
         return not self._started_by.exists() and (pid := self._pid) is not None and ends_with_terminal(pid)
@@ -112,14 +101,14 @@ class Member:
             write_file(token, f"{secrets.token_hex(TOKEN_BYTES)}\n".encode(), self._plan.owner)
         if self.is_detached:  # an earlier run has started it, or it is stopping
             if not self._options.until(lambda: self.answers() or not self.is_detached):
-                raise MigrationError(f"the member does not answer at {self._admin_address}")
+                raise MigrationError(f"the member does not answer at {self._plan.admin_address}")
         elif self._options.start_command:
             self._start_supervised(self._options.start_command)
         else:
             self._start_detached()
 
     def forget_ports(self) -> None:
-        """For a member that does not run: it will start without the client ports."""
+        """Make a stopped member start without the client ports."""
         Path(self._plan.data_dir, PORTS_TAKEN).unlink(missing_ok=True)
         Files().sync_directory(self._plan.data_dir)
 
@@ -148,7 +137,7 @@ class Member:
             raise MigrationError(f"{name} failed with status {process.status()}:{process.output()}")
         process.end(signal.SIGKILL)
         raise MigrationError(
-            f"no member answers at {self._admin_address} {self._options.after_timeout} of {name}{process.output()}"
+            f"no member answers at {self._plan.admin_address} {self._options.after_timeout} of {name}{process.output()}"
         )
 
     def stop_detached(self) -> None:
@@ -158,7 +147,7 @@ class Member:
             self._stop(self._visible_pid())
 
     def stop_if_unneeded(self) -> None:
-        """A detached member, until the machines have agreed to restart ZooKeeper."""
+        """Stop a detached member, unless the machines have agreed to restart ZooKeeper."""
         if not (self._work_dir.has(Mark.AGREED) or self.has_ports):
             self.stop_detached()
 
@@ -173,21 +162,21 @@ class Member:
         if not self._options.until(lambda: not (arguments_of(pid) or self.is_detached)):
             raise MigrationError(f"the member, process {pid}, has not stopped {self._options.after_timeout}")
 
-    def wait_in_foreground(self, terminal: Terminal) -> None:
+    def wait_in_foreground(self, console: Console) -> None:
         """For a supervisor or a container that runs this command, the command is the member: each ends the other."""
-        pid, stops = self._pid, "" if terminal.existed else "; SIGTERM stops both"
+        pid, stops = self._pid, "" if console.has_terminal else "; SIGTERM stops both"
         try:
             self._progress.show(self.detached_text)
             self._progress.show(
                 f"waiting until the member ends. Ctrl-C or closing the terminal leaves it running{stops}"
             )
             while pid and arguments_of(pid):
-                if terminal.is_lost:
+                if console.is_lost:
                     return
                 time.sleep(POLL_S)
         except KeyboardInterrupt:
             # sudo sends SIGTERM too when its terminal is closed.
-            if was_terminated() and not (terminal.existed or terminal.is_lost) and pid and self._pid == pid:
+            if console.was_terminated() and not (console.has_terminal or console.is_lost) and pid and self._pid == pid:
                 self._stop(pid)
             raise
         if self._child is not None:
@@ -201,12 +190,12 @@ class Member:
 
     @property
     def awaits_supervisor(self) -> bool:
-        """Also if it is not known what has started the member: only a restart proves that the supervisor runs it."""
+        """Whether the supervisor has yet to get the member. Only a restart proves that it runs an unknown one."""
         is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
         return self._options.start_command is not None and is_unproven
 
     def check_supervisor(self) -> None:
-        """At the start of a run, so that --start-command is not passed over because a member runs already."""
+        """Make sure, at the start of a run, that --start-command is not ignored because a member runs already."""
         if (command := self._options.start_command) is None:
             return
         self.stop_if_unneeded()  # so that the supervisor is tried before any client depends on it
@@ -220,7 +209,7 @@ class Member:
         self._progress.show("--start-command is not run: the member runs already, under a supervisor")
 
     def hand_to_supervisor(self, peers: Peers) -> None:
-        """Restart it by --start-command, one machine at a time. If that fails, it is started again, detached."""
+        """Restart the member by --start-command, one machine at a time. If that fails, start it detached again."""
         assert self._options.start_command is not None
         try:
             while rivals := peers.claim_restart():
@@ -265,9 +254,9 @@ class Member:
             )
 
     def _missed_voters(self) -> list[int]:
-        """Those that are down, unless there is a quorum without them and without this member."""
-        told = self.admin.json("GET", "/members")
-        voters = [each for each in told["members"] if each["role"] == "voter"]
-        others = [each for each in voters if each["number"] != told["member"]]
+        """The voters that are down, unless there is a quorum without them and without this member."""
+        response = self._admin.json("GET", "/members")
+        voters = [each for each in response["members"] if each["role"] == "voter"]
+        others = [each for each in voters if each["number"] != response["member"]]
         down = [each["number"] for each in others if not each["connected"]]
         return [] if 2 * (len(others) - len(down)) > len(voters) else down

@@ -9,7 +9,7 @@ from znoded.migrate.in_place.ports import candidates
 
 
 class Peers:
-    """`offers` is empty until the machines have met."""
+    """The other machines. `offers` is empty until the machines have met."""
 
     def __init__(self, plan: Plan, offers: dict[int, rendezvous.Offer]) -> None:
         self._plan, self.offers = plan, offers
@@ -18,7 +18,7 @@ class Peers:
         self.claims_restart = False
 
     def ask(self, server: int) -> rendezvous.Answer | None:
-        """None if the command does not run there."""
+        """The answer of a server's machine; None if the command does not run there."""
         plan, known = self._plan, self.offers.get(server)
         for ports in candidates(plan.first_port, plan.servers, server):
             if known is None or known.peer_port == ports.peer:

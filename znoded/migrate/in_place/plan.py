@@ -53,7 +53,7 @@ class Edit:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All paths are absolute."""
+    """The migration of one machine, stored as `plan.json`. All paths are absolute."""
 
     zoo_cfg: str
     #: ZooKeeper's dataDir, then its dataLogDir if that is another one.
@@ -90,17 +90,17 @@ class Plan:
 
     @property
     def data_dir(self) -> str:
-        """The member's."""
+        """The member's data directory."""
         return str(self.table["data_dir"])
 
     @property
     def log_dir(self) -> str | None:
-        """The member's, if it has one."""
+        """The directory of the member's write-ahead log, if that is not in its data directory."""
         return self.table.get("log", {}).get("dir")  # type: ignore[no-any-return]
 
     @property
     def reads(self) -> str:
-        """The operator may have edited the member's configuration since it was written."""
+        """The member's `client.reads`, from its configuration file, which the operator may have edited."""
         table = self.table
         with suppress(OSError, ValueError):
             table = tomllib.loads(read_text(self.config_path))
@@ -109,6 +109,15 @@ class Plan:
     @property
     def member_directories(self) -> list[str]:
         return [self.data_dir, *filter(None, [self.log_dir])]
+
+    @property
+    def admin_address(self) -> str:
+        return f"{LOOPBACK}:{self.ports.admin}"
+
+    @property
+    def admin_options(self) -> str:
+        """The options with which an operator's command reaches the member."""
+        return f"--admin {self.admin_address} --data-dir {shlex.quote(self.data_dir)}"
 
     @property
     def supervisor_needs(self) -> str:
@@ -121,7 +130,7 @@ class Plan:
 
     @property
     def ensemble_dir(self) -> Path:
-        """Has the description of the ensemble that `[migrate]` names."""
+        """The directory with the description of the ensemble that `[migrate]` names."""
         return Path(f"{self.config_path}.ensemble")
 
 
@@ -161,7 +170,7 @@ def make_plan(
     log_disk: str | None = None,
     reads: str | None = None,
 ) -> Plan:
-    """Changes nothing. Raises MigrationError, ConfigError or OSError."""
+    """The plan for the zoo.cfg at `path`. Changes nothing. Raises MigrationError, ConfigError or OSError."""
     path, work_dir = os.path.abspath(path), work_dir_of(path)
     config, notes = load_zoo_cfg(path, as_zookeeper=True)
     if not config.cell.members:
@@ -211,7 +220,7 @@ def nearest_existing(path: str) -> Path:
 
 
 def member_numbers(servers: list[int]) -> dict[int, int]:
-    """By server id. No member may have a server's, or their session ids could collide."""
+    """The members' numbers by server id. No member may have a server's, or their session ids could collide."""
     numbers = (number % MEMBER_COUNT for number in range(FIRST_MEMBER, FIRST_MEMBER + MEMBER_COUNT))
     return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
 
@@ -246,7 +255,7 @@ def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
 
 
 def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
-    """With absolute paths, since the member has another working directory."""
+    """ZooKeeper's keys and JVM flags, with absolute paths, since the member has another working directory."""
     keys, flags = {}, []
     for key, setting in translation.settings.items():
         value = setting.value
@@ -298,7 +307,7 @@ def _check_paths(plan: Plan) -> None:
 
 
 def host_of(server: int, offers: Mapping[int, Offer]) -> str:
-    """The same on every machine: what the others call it. Its own line may have a wildcard or a private address."""
+    """A server's host as the others name it. Its own line may have a wildcard or a private address."""
     views = (offers[each].host_of(server) for each in (*sorted(offers.keys() - {server}), server))
     return next(filter(None, views), LOOPBACK)
 
@@ -325,7 +334,7 @@ def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
 
 
 def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
-    """Needs the `ensemble_files` on disk. Raises ConfigError."""
+    """The member's whole configuration. Needs the `ensemble_files` on disk. Raises ConfigError."""
     members, numbers = {}, member_numbers(plan.servers)
     for server, offer in offers.items():
         line, host = server_line(offer.lines[str(server)]), host_of(server, offers)

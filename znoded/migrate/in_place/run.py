@@ -1,4 +1,4 @@
-"""`znoded migrate run` on one machine: looks, asks `next_step`, does that step, and looks again."""
+"""The loop of `znoded migrate run` on one machine: it looks, asks `next_step`, takes that step, and looks again."""
 
 from __future__ import annotations
 
@@ -6,20 +6,16 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from http.client import HTTPException
 
-import click
-
-from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.migrate.console import done_lines, undone_lines
-from znoded.cli.migrate.export import CHUNK_BYTES
-from znoded.cli.migrate.live import ask, take_step, verdict_lines
 from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks.named import Check
-from znoded.migrate.errors import MigrationError
+from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.commands import POLL_S, Commands, Options, Progress
+from znoded.migrate.in_place.commands import Commands
 from znoded.migrate.in_place.failure import failure_text, frozen_text, state_lines
+from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.peers import Peers
@@ -40,23 +36,24 @@ from znoded.migrate.in_place.steps import (
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 RETRY_S = 1.0
-#: Before a turn ends. Some releases lose writes if the next server stops before this one has synced its log.
+#: The pause before a turn ends. Some releases lose writes if the next server stops before this log is synced.
 SETTLE_S = 1.0
-#: These fail while a member starts or the link is renewed.
+#: These checks fail while a member starts or the link is renewed.
 _PASSING_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
-#: These fail until the ports are handed over. Any other check of the cutover has to pass before the first restart.
+#: These checks fail until the ports are handed over. The cutover's others must pass before the first restart.
 _PENDING_CHECKS = {Check.SESSIONS.label, Check.PORTS_CLOSED.label}
 
 
 class Run:
-    """Its methods raise MigrationError, ConfigError, TlsFilesError, OSError or click.ClickException."""
+    """One run of the command. Its methods raise MigrationError, ConfigError, TlsFilesError or OSError."""
 
-    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options) -> None:
+    def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, console: Console, admin: Admin) -> None:
         self._plan, self._work_dir, self._options = plan, work_dir, options
-        self._files, self._probe, self._progress = OldFiles(plan, work_dir), Probe(plan), Progress()
+        self._console, self._admin = console, admin
+        self._files, self._probe, self._progress = OldFiles(plan, work_dir), Probe(plan), Progress(console)
         self._peers = Peers(plan, work_dir.read_offers())
         self._commands = Commands(plan.config_path, work_dir, options, self._progress)
-        self.member = Member(plan, work_dir, options, self._progress)
+        self.member = Member(plan, work_dir, options, self._progress, admin)
         self._has_verified = self._is_confirmed = self._has_given_up = self._has_seen_freeze = False
         self._errors: list[Exception] = []
         #: What the last look showed.
@@ -68,8 +65,6 @@ class Run:
         #: The last step, and whether it has to be tried again.
         self._last_step: Step | None = None
         self._will_retry = False
-
-    # ---- the whole
 
     def drive(self) -> None:
         """Return when this machine is migrated, or undone."""
@@ -83,22 +78,22 @@ class Run:
                 if not self._options.is_undo:
                     self.member.check_supervisor()
                 self._take_steps()
-            except (MigrationError, click.ClickException):
+            except MigrationError:
                 self._let_others_verify()
                 raise
             except KeyboardInterrupt:
                 if self._cluster and self._cluster.phase == "frozen":
-                    click.echo(frozen_text(self._cluster, self.member.admin_options), err=True)
+                    self._console.warn(frozen_text(self._cluster, self._plan.admin_options))
                 raise
 
     def _take_steps(self) -> None:
-        """After a failure, `next_step` restores service."""
+        """Take steps until the last one. After a failure, `next_step` restores service."""
         goes_on = True
         while goes_on:
             self._check_not_undone()
             try:
                 goes_on = self._step()
-            except (MigrationError, OSError, click.ClickException) as error:
+            except (MigrationError, OSError) as error:
                 self._errors.append(error)
                 goes_on, self._urgent_text = len(self._errors) <= MAX_FAILURES, ""
                 if goes_on and self._work_dir.has(Mark.AGREED):
@@ -109,9 +104,9 @@ class Run:
     def _state_lines(self) -> list[str]:
         if self._machine is None or not self._machine.has_agreed:
             return []
-        with suppress(MigrationError, OSError, click.ClickException):
+        with suppress(MigrationError, OSError):
             self._machine, self._cluster = self._look()
-        return list(state_lines(self._machine, self._cluster, self._options.is_undo, self.member.admin_options))
+        return list(state_lines(self._machine, self._cluster, self._options.is_undo, self._plan.admin_options))
 
     @property
     def is_needed_as_member(self) -> bool:
@@ -143,7 +138,7 @@ class Run:
         self._progress.show(f"wrote {plan.config_path}")
 
     def _let_others_verify(self) -> None:
-        """They need this member for their own verdicts."""
+        """Wait until the other machines have their verdicts, for which they need this member."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while self.member.is_detached and self._has_verified and not self._is_confirmed:
             answers = filter(None, map(self._peers.ask, self._peers.others))
@@ -213,9 +208,9 @@ class Run:
 
     def _blockers(self) -> list[str]:
         try:
-            return [str(line) for line in ask(self.member.admin, "GET")["failed_checks"].get(Check.LINK.label, [])]
-        except click.ClickException as error:
-            return [error.message]
+            return [str(line) for line in self._admin.request("GET")["failed_checks"].get(Check.LINK.label, [])]
+        except RequestFailed as error:
+            return [str(error)]
 
     def _check_not_undone(self) -> None:
         if self._work_dir.has(Mark.UNDO) and not self._options.is_undo:
@@ -225,7 +220,7 @@ class Run:
     # ---- steps
 
     def _step(self) -> bool:
-        """False after the last one."""
+        """Take one step. Returns False after the last one."""
         self._commands.lock().close()  # what a killed run has started may still be at work
         machine, cluster = self._machine, self._cluster = self._look()
         step = next_step(machine, cluster, self._options.is_undo)
@@ -254,8 +249,8 @@ class Run:
             Action.ENABLE_ZOOKEEPER: files.enable,
             Action.RESTART_ZOOKEEPER: partial(self._restart_zookeeper, machine.is_edited),
             Action.STOP_ZOOKEEPER: partial(self._stop_zookeeper, machine.zookeeper is not Listens.NOWHERE),
-            Action.TAKE_PORTS: partial(self._tell_member, "take-ports"),
-            Action.RELEASE_PORTS: partial(self._tell_member, "release-ports"),
+            Action.TAKE_PORTS: partial(self._command_member, "take-ports"),
+            Action.RELEASE_PORTS: partial(self._command_member, "release-ports"),
             Action.FORGET_PORTS: self.member.forget_ports,
             Action.CUT_OVER: self._cut_over,
             Action.SET_DATA_ASIDE: files.set_data_aside,
@@ -282,8 +277,8 @@ class Run:
 
     def _confirm(self) -> None:
         if self._verify() and not self._options.is_confirmed:
-            click.echo("The cluster follows ZooKeeper and rehearses its writes until you answer.")
-            if not click.confirm("Restart the ZooKeeper servers one by one, and hand their clients to znoded?"):
+            self._console.say("The cluster follows ZooKeeper and rehearses its writes until you answer.")
+            if not self._console.confirm("Restart the ZooKeeper servers one by one, and hand their clients to znoded?"):
                 raise MigrationError(
                     "ZooKeeper was not changed. Repeat the command to go on, or add --undo to clean up"
                 )
@@ -292,14 +287,14 @@ class Run:
             self._is_confirmed = self._has_verified
 
     def _verify(self) -> bool:
-        """False if there is no verdict yet."""
+        """Verify the cluster and show the verdict. Returns False if there is none yet."""
         self._files.check_unchanged()
         self._has_verified = False
         try:
-            verdict = ask(self.member.admin, "GET", "verify", waive=self._options.waive)
-            blocking = ask(self.member.admin, "GET", waive=self._options.waive)["failed_checks"]
-        except click.ClickException as error:
-            return self._retry_later(error.message)
+            verdict = self._admin.request("GET", "verify", waive=self._options.waive)
+            blocking = self._admin.request("GET", waive=self._options.waive)["failed_checks"]
+        except RequestFailed as error:
+            return self._retry_later(str(error))
         if self._zookeeper()[1] not in SERVING_MODES:
             return self._retry_later("ZooKeeper on this machine has left the quorum, and may not have been compared")
         failed = {name: texts for name, texts in blocking.items() if name not in _PENDING_CHECKS}
@@ -308,7 +303,7 @@ class Run:
         if failed and failed.keys() <= _PASSING_CHECKS:
             return self._retry_later("; ".join(verdict["problems"]))
         self._has_verified = True
-        click.echo("\n".join(f"  {line}" for line in verdict_lines(verdict)))
+        self._console.show_verdict(verdict)
         if failed:
             raise MigrationError(
                 "verification failed, and ZooKeeper was not changed. Remove the causes, or pass a check with --waive "
@@ -328,52 +323,55 @@ class Run:
         if cluster and cluster.board.turn is not None and step.board.turn is None:
             time.sleep(SETTLE_S)
         try:
-            self.member.admin.json("POST", f"/migration/in-place/board?board={step.board.encode().hex()}")
-        except AdminError as error:
-            self._retry_later(error.message)
+            self._admin.json("POST", f"/migration/in-place/board?board={step.board.encode().hex()}")
+        except RequestFailed as error:
+            self._retry_later(str(error))
 
-    def _tell_member(self, route: str) -> None:
+    def _command_member(self, route: str) -> None:
         try:
-            ask(self.member.admin, "POST", f"in-place/{route}")
-        except AdminError as error:  # not a refusal
-            self._retry_later(error.message)
+            self._admin.request("POST", f"in-place/{route}")
+        except RequestFailed as error:
+            if error.status == HTTPStatus.CONFLICT:  # a refusal, which a retry would not change
+                raise
+            self._retry_later(str(error))
 
     def _cut_over(self) -> None:
         try:
-            answer = take_step(self.member.admin, "cutover", self._options.waive)
-        except click.ClickException as error:
+            answer = self._admin.take_step("cutover", self._options.waive)
+        except RequestFailed as error:
             if (cluster := self.member.cluster()) is None or cluster.phase == "following":
-                by_hand = f"znoded migrate cutover --waive NAME {self.member.admin_options}"
-                self._retry_later(error.message, f"to pass a check, leave this running and run: {by_hand}")
+                by_hand = f"znoded migrate cutover --waive NAME {self._plan.admin_options}"
+                self._retry_later(str(error), f"to pass a check, leave this running and run: {by_hand}")
         else:
             self._progress.show(f"cut over at zxid {answer['zxid']:#x}; the switch took {answer['took_ms']} ms")
 
     def _change_phase(self, step: str) -> None:
         try:
-            answer = take_step(self.member.admin, step, self._options.waive)
-        except click.ClickException as error:
-            self._retry_later(error.message, "to pass a check, end the command and add --waive NAME, on every machine")
+            answer = self._admin.take_step(step, self._options.waive)
+        except RequestFailed as error:
+            self._retry_later(str(error), "to pass a check, end the command and add --waive NAME, on every machine")
         else:
             for line in answer.get("report", ()):
-                click.echo(f"  {line}")
+                self._console.say(f"  {line}")
 
     def _export(self, cluster: Cluster | None) -> None:
         assert cluster is not None
         try:
-            with self.member.admin.open("GET", f"/migration/snapshot?zxid={cluster.zxid}") as response:
-                self._files.import_export(cluster.zxid, iter(partial(response.read, CHUNK_BYTES), b""))
-        except (click.ClickException, HTTPException, ConnectionError, TimeoutError) as error:
+            with self._admin.snapshot(cluster.zxid) as chunks:
+                self._files.import_export(cluster.zxid, chunks)
+        except (RequestFailed, HTTPException, ConnectionError, TimeoutError) as error:
             self._retry_later(str(error))
         except (OSError, MigrationError) as error:
             raise MigrationError(f"the export failed: {error}") from error
 
     def _report_done(self, cluster: Cluster | None) -> None:
         assert cluster is not None
-        click.echo("\n".join(done_lines(self._plan, self.member, self._commands.unused, cluster.phase == "none")))
+        is_supervised, is_finished = not self.member.is_unsupervised, cluster.phase == "none"
+        self._console.show_done(self._plan, self._commands.unused, is_supervised=is_supervised, is_finished=is_finished)
 
     def _leave(self) -> None:
         if self._peers.offers and self.member.answers():
-            self._tell_member("stop")
+            self._command_member("stop")
             if not self._options.until(lambda: not self.member.answers()):
                 raise MigrationError(
                     f"the member still runs {self._options.after_timeout}; stop it, and repeat the command"
@@ -381,7 +379,7 @@ class Run:
         self.member.stop_detached()
         target = self._work_dir.put_away(self._plan)
         self._progress.show("undone: ZooKeeper has its files and ports on this machine")
-        click.echo("\n".join(undone_lines(self._plan, self._work_dir.path, target)))
+        self._console.show_undone(self._plan, self._work_dir.path, target)
 
     # ---- the operator's commands
 

@@ -1,25 +1,20 @@
-"""How `znoded migrate run` begins and ends: the plan, the dry run, the lock, and staying in the foreground."""
+"""How `znoded migrate run` begins and ends: the checks of its options, the lock, and staying in the foreground."""
 
 from __future__ import annotations
 
 import os
 import pwd
 import shlex
-import sys
 import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import BinaryIO
 
-import click
-
-from znoded.cli.migrate.console import plan_lines, undo_lines
-from znoded.cli.migrate.terminal import outliving_the_terminal
-from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import ConfigError
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.in_place.commands import POLL_S, Options, Progress
 from znoded.migrate.in_place.failure import failure_text
-from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, nearest_existing, work_dir_of
+from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
+from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, nearest_existing
 from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import check_syntax, may_enter
@@ -28,7 +23,8 @@ from znoded.migrate.in_place.steps import SERVING_MODES
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 from znoded.net.tls.contexts import TlsFilesError
 
-_ERRORS = (MigrationError, ConfigError, TlsFilesError, OSError, click.ClickException)
+#: What the functions here raise.
+ERRORS = (MigrationError, ConfigError, TlsFilesError, OSError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,36 +39,22 @@ class Choices:
     reads: str | None
 
 
-def run_migration(zoo_cfg: str, choices: Choices, options: Options, is_dry: bool) -> int:
-    """Returns the exit status. Raises click.ClickException or click.Abort."""
-    try:
-        work_dir = WorkDir(work_dir_of(zoo_cfg))
-        stored = work_dir.read_plan()
-        if stored is None:
-            check_unedited(zoo_cfg)
-        if stored is None and options.is_undo:
-            click.echo(f"nothing to undo: there is no migration in {work_dir.path}")
-            return 0
-        plan = stored or _new_plan(zoo_cfg, choices)
-        _check_choices(plan, zoo_cfg, choices)
-        if is_dry or stored is None:
-            click.echo("\n".join(undo_lines(plan, work_dir) if options.is_undo else plan_lines(plan, options)))
-        if not is_dry:
-            _check_options(options, work_dir)
-        for problem in filter(None, () if stored else (_zookeeper_problem(plan), _log_dir_problem(plan))):
-            if not is_dry:
-                raise MigrationError(problem)
-            click.echo(f"warning: {problem}")
-        if is_dry:
-            click.echo("dry run: nothing was changed")
-            return 0
-        with interrupted_by_sigterm():
-            return _run(plan, work_dir, options)
-    except _ERRORS as error:
-        raise _explained(error) from error
+def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) -> tuple[Plan | None, bool]:
+    """The stored plan or a new one, and whether it is new. An undo has only a stored one. Changes nothing."""
+    stored = work_dir.read_plan()
+    if stored is None:
+        check_unedited(zoo_cfg)
+        if is_undo:
+            return None, False
+    plan = stored or _new_plan(zoo_cfg, choices)
+    _check_choices(plan, zoo_cfg, choices)
+    return plan, stored is None
 
 
-def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
+def carry_out(
+    plan: Plan, work_dir: WorkDir, options: Options, console: Console, connect: Callable[[Plan], Admin]
+) -> None:
+    """Migrate this machine, or undo that. It stays in the foreground while clients need its member."""
     if not work_dir.path.exists():
         work_dir.path.mkdir()
         work_dir.path.chmod(0o755)  # the member may be another user
@@ -80,46 +62,44 @@ def _run(plan: Plan, work_dir: WorkDir, options: Options) -> int:
         raise MigrationError(f"{work_dir.path} is another user's, and may hold a member's data; run this as that user")
     if options.is_undo:
         work_dir.record(Mark.UNDO)
-    with outliving_the_terminal(must_go_on=lambda: work_dir.has(Mark.AGREED)) as terminal:
-        with _lock(work_dir, options):
-            if (stored := work_dir.read_plan()) is None:
-                work_dir.write_plan(plan)
-            run = Run(stored or plan, work_dir, options)
-            is_done = _drive(run)
-            foreground = work_dir.lock("foreground") if run.is_needed_as_member else None
-        try:
-            if foreground is not None:
-                with foreground:
-                    run.member.wait_in_foreground(terminal)
-        except KeyboardInterrupt:
-            if not is_done:
-                raise
-    return 0
+    with _lock(work_dir, options, Progress(console)):
+        if (stored := work_dir.read_plan()) is None:
+            work_dir.write_plan(plan)
+        run = Run(stored or plan, work_dir, options, console, connect(stored or plan))
+        is_done = _drive(run, console)
+        foreground = work_dir.lock("foreground") if run.is_needed_as_member else None
+    try:
+        if foreground is not None:
+            with foreground:
+                run.member.wait_in_foreground(console)
+    except KeyboardInterrupt:
+        if not is_done:
+            raise
 
 
-def _drive(run: Run) -> bool:
-    """False after an error, if this command has to stay."""
+def _drive(run: Run, console: Console) -> bool:
+    """Take the steps. Returns False after an error if this command has to stay for its member."""
     try:
         run.drive()
-    except (KeyboardInterrupt, click.Abort):
-        click.echo("interrupted: repeat the command to go on, or add --undo", err=True)
+    except KeyboardInterrupt:
+        console.warn("interrupted: repeat the command to go on, or add --undo")
         if run.member.is_detached:
-            click.echo(run.member.detached_text, err=True)
-        raise click.Abort from None
-    except _ERRORS as error:
+            console.warn(run.member.detached_text)
+        raise
+    except ERRORS as error:
         run.member.stop_if_unneeded()  # the next run may find another configuration
         if run.member.is_child and run.is_needed_as_member:
-            click.echo(f"{_explained(error).message}\nClients need this member; go on in another terminal.", err=True)
+            console.warn(f"{failure_text([error])}\nClients need this member; go on in another terminal.")
             return False
         if run.member.is_detached:
-            raise MigrationError(f"{_explained(error).message}\n{run.member.detached_text}") from error
+            raise MigrationError(f"{failure_text([error])}\n{run.member.detached_text}") from error
         raise
     return True
 
 
-def _lock(work_dir: WorkDir, options: Options) -> BinaryIO:
-    """A run in the other direction gives way when it sees the mark of an undo."""
-    progress, deadline_s = Progress(), time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
+def _lock(work_dir: WorkDir, options: Options, progress: Progress) -> BinaryIO:
+    """The lock of this machine's run. A run in the other direction gives way when it sees the mark of an undo."""
+    deadline_s = time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:
             raise MigrationError(
@@ -129,10 +109,6 @@ def _lock(work_dir: WorkDir, options: Options) -> BinaryIO:
         progress.show("waiting for the other znoded migrate run on this machine")
         time.sleep(POLL_S)
     return lock
-
-
-def _explained(error: Exception) -> click.ClickException:
-    return error if isinstance(error, click.ClickException) else click.ClickException(failure_text([error]))
 
 
 # ---- checks
@@ -176,6 +152,11 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
         )
 
 
+def problems_of(plan: Plan) -> Iterator[str]:
+    """What keeps a new plan from being carried out."""
+    return filter(None, (_zookeeper_problem(plan), _log_dir_problem(plan)))
+
+
 def _log_dir_problem(plan: Plan) -> str:
     if plan.log_dir is None or may_enter(disk := nearest_existing(plan.log_dir), plan.owner):
         return ""
@@ -194,17 +175,15 @@ def _zookeeper_problem(plan: Plan) -> str:
     return ""
 
 
-def _check_options(options: Options, work_dir: WorkDir) -> None:
+def check_commands(options: Options) -> None:
     commands = {"restart": options.restart_command, "stop": options.stop_command, "start": options.start_command}
     for name, command in commands.items():
         if command is not None:
             check_syntax(f"--{name}-command", command)
+
+
+def needs_confirmation(options: Options, work_dir: WorkDir) -> bool:
+    """Whether the operator has yet to agree that ZooKeeper is restarted."""
     may_restart = work_dir.has(Mark.AGREED)
     will_ask = may_restart and not work_dir.has(Mark.UNDO) if options.is_undo else not may_restart
-    if will_ask and not options.is_confirmed:
-        if sys.stdin is None or not sys.stdin.isatty():
-            raise MigrationError(
-                "there is no terminal to ask before ZooKeeper is restarted; add --yes to go on without"
-            )
-        if options.is_undo and not click.confirm("Restart the ZooKeeper servers, and hand the clients back to them?"):
-            raise MigrationError("nothing was changed")
+    return will_ask and not options.is_confirmed

@@ -1,0 +1,127 @@
+"""The client of a member's migration routes, and their responses as text."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from functools import partial, wraps
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
+from znoded.cli.output import failing_on
+from znoded.migrate.checks.named import CHECKS, lines_of
+from znoded.migrate.errors import RequestFailed
+
+#: A step may walk a large tree, or wait for a lock-delay.
+STEP_TIMEOUT_S = 300.0
+#: A verification reads the whole tree from every old server.
+VERIFY_TIMEOUT_S = 3 * 3600.0
+CHUNK_BYTES = 1 << 20
+
+waive_option = click.option(
+    "--waive",
+    multiple=True,
+    type=click.Choice(list(CHECKS)),
+    metavar="CHECK",
+    help="Go on although this check fails. A refusal shows the name in brackets. Repeatable.",
+)
+
+
+class MigrationClient:
+    """Requests that raise RequestFailed. `connect` is called for each, since a member's token may not exist yet."""
+
+    def __init__(self, connect: Callable[[], AdminClient]) -> None:
+        self._connect = connect
+
+    @contextmanager
+    def _connected(self) -> Iterator[AdminClient]:
+        try:
+            yield self._connect()
+        except AdminError as error:
+            refusal = error.message.partition(f" answers {HTTPStatus.CONFLICT}: ")[2]  # shown without the URL
+            raise RequestFailed(refusal or error.message, error.status) from error
+        except click.ClickException as error:  # the token cannot be read
+            raise RequestFailed(error.message, HTTPStatus.UNAUTHORIZED) from error
+
+    def json(self, method: str, path: str) -> Any:
+        with self._connected() as admin:
+            return admin.json(method, path)
+
+    def request(self, method: str, step: str = "", *, waive: Sequence[str] = (), **fields: object) -> Any:
+        """The response of /migration/STEP. `fields` are the body of a POST."""
+        path, body = f"/migration/{step}".rstrip("/"), None
+        if method == "POST":
+            body = fields | ({"waive": list(waive)} if waive else {})
+        elif waive:
+            path += f"?{urlencode({'waive': waive}, doseq=True)}"
+        with self._connected() as admin:
+            return admin.json(method, path, body, VERIFY_TIMEOUT_S if step == "verify" else STEP_TIMEOUT_S)
+
+    def take_step(self, step: str, waive: Sequence[str], **fields: object) -> Any:
+        """The response of a step, after printing the problems that were waived."""
+        response = self.request("POST", step, waive=waive, **fields)
+        for line in waived_lines(response):
+            click.echo(f"waived: {line}")
+        return response
+
+    @contextmanager
+    def snapshot(self, zxid: int) -> Iterator[Iterator[bytes]]:
+        with self._connected() as admin, admin.open("GET", f"/migration/snapshot?zxid={zxid}") as response:
+            yield iter(partial(response.read, CHUNK_BYTES), b"")
+
+
+def migration_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
+    """As `admin_options`, but the parameter `admin` is a `MigrationClient`."""
+
+    @admin_options
+    @wraps(command)
+    def with_client(admin: AdminClient, **others: object) -> int | None:
+        with failing_on(RequestFailed):
+            return command(admin=MigrationClient(lambda: admin), **others)
+
+    return with_client
+
+
+def failed_lines(response: dict[str, Any], plain: str) -> list[str]:
+    """The failed checks of a response. A member of version 0.3 has only the list `plain`."""
+    return lines_of(response.get("failed_checks", {})) or response[plain]
+
+
+def waived_lines(response: dict[str, Any]) -> list[str]:
+    return lines_of(response.get("waived_checks", {}))
+
+
+def verdict_lines(response: dict[str, Any]) -> list[str]:
+    """The response to a verification, for the operator."""
+    lines = [f"{response['znodes']} znodes at zxid {response['zxid']:#x}; digest: {response['digest']}"]
+    lines += rehearsal_lines(response["rehearsal"]) if response.get("rehearsal") else []
+    lines += [f"problem: {line}" for line in failed_lines(response, "problems")]
+    lines += [f"waived: {line}" for line in waived_lines(response)] + [f"note: {line}" for line in response["notes"]]
+    return [*lines, "verification failed" if response["problems"] else "verification passed"]
+
+
+def rehearsal_lines(seen: dict[str, Any]) -> list[str]:
+    """The numbers in the `rehearsal` of a verification."""
+    rows = [("writes rehearsed", "none yet")]
+    if seen["writes"]:
+        since = datetime.fromtimestamp(seen["since_ms"] / 1000, UTC)
+        rows = [
+            ("writes rehearsed", f"{seen['writes']} since {since:%Y-%m-%d %H:%M:%S} UTC"),
+            ("peak write rate", f"{seen['peak_writes_per_second']} per second"),
+            ("largest request", f"{seen['largest_request_bytes']} bytes, for {seen['largest_request_path']}"),
+        ]
+    clients = [f"{count} at {host}" for host, count in seen["clients_by_address"].items()]
+    if more := seen["addresses"] - len(clients):
+        clients.append(f"and {more} more addresses")
+    if unknown := seen["clients_without_address"]:
+        clients.append(f"{unknown} of unknown address (an old server tells it only if cons is in its whitelist)")
+    rows.append(("clients", ", ".join(clients) or "none"))
+    for each in seen["short_timeouts"]:
+        where = f" at {each['address']}" if each["address"] else ""
+        rows.append(("short timeout", f"{each['timeout_ms']} ms, session {each['session']}{where}"))
+    return [f"{name + ':':18}{text}" for name, text in rows]
