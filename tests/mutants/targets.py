@@ -27,7 +27,7 @@ LOG = Room(
     log.MUTANTS,
     [
         "tests/zab_raft/storage/test_sync_note.py",
-        "tests/zab_raft/replica/test_cell_log.py",
+        "tests/zab_raft/storage/test_raft_log.py",
         "tests/zab_raft/storage/test_segment.py",
         "tests/zab_raft/storage/test_files.py",
         "tests/zab_raft/storage/test_log.py",

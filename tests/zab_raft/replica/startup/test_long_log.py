@@ -12,7 +12,7 @@ from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica import cell as cell_module
 from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.journal import change_command
-from tests.zab_raft.replica.logs import ALONE, begin, entries, ready, write
+from tests.zab_raft.storage.logs import ALONE, begin, entries, ready, write
 from znoded.zab_raft.core.log import RaftLog
 from znoded.zab_raft.core.messages import size_bytes
 from znoded.zab_raft.errors import LogDamaged

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.zab_raft.replica.logs import ALONE, SEGMENT_BYTES, begin, entries, read, ready, write
+from tests.zab_raft.storage.logs import ALONE, SEGMENT_BYTES, begin, entries, read, ready, write
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState, Snapshot
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.errors import LogDamaged
