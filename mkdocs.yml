@@ -29,76 +29,98 @@ nav:
   - Start:
       - index.md
       - start/tutorial.md
+      - start/concepts.md
       - start/comparison.md
-      - reference/guarantees.md
       - start/platforms.md
-  - Build an application:
+  - Develop:
       - develop/fencing.md
+      - develop/sessions.md
       - develop/service-discovery.md
+      - develop/history.md
       - develop/testing.md
       - develop/usage-policy.md
-      - develop/sessions.md
-      - develop/history.md
-  - Leave ZooKeeper:
+  - Migrate:
+      - migrate/one-command.md
       - migrate/live.md
-      - reference/zoo-cfg.md
-      - reference/compatibility.md
-  - Set up a cluster:
-      - operate/cluster.md
-      - operate/running.md
-      - operate/systemd.md
-      - operate/containers.md
-      - operate/kubernetes.md
-  - Secure it:
-      - operate/security.md
-      - operate/peer-certificates.md
-      - operate/kerberos.md
-      - operate/tenants.md
-  - Maintain it:
-      - operate/resizing.md
-      - operate/upgrades.md
-      - operate/backup-and-restore.md
-      - operate/scheduled-backups.md
-      - operate/failover-drill.md
-  - Scale it:
-      - operate/scaling.md
-      - operate/workers.md
-      - operate/proxies.md
-      - operate/several-cells.md
-      - operate/moving-tenants.md
-  - Monitor it:
-      - operate/monitoring.md
-      - operate/web-page.md
-      - operate/logging.md
-  - Fix it:
-      - operate/incidents.md
-      - reference/troubleshooting.md
-      - reference/runbooks.md
-      - operate/network-faults.md
-      - operate/disk-failures.md
-      - operate/healing.md
-      - operate/disaster-recovery.md
-  - Look it up:
-      - reference/command-line.md
-      - reference/python.md
-      - reference/http-api.md
-      - reference/configuration.md
-      - reference/limits.md
-      - reference/metrics.md
-      - reference/admin-routes.md
-      - reference/authentication.md
-      - reference/membership.md
-      - reference/tenant-policies.md
-      - reference/backups.md
-      - reference/container-image.md
-      - reference/process.md
-      - reference/log-events.md
-      - reference/upgrade-notes.md
-      - internals/consistency-checks.md
-      - reference/performance.md
-      - reference/public-api.md
-      - reference/glossary.md
-  - Contribute:
+      - migrate/offline.md
+  - Operate:
+      - Set up:
+          - operate/cluster.md
+          - operate/running.md
+          - operate/systemd.md
+          - operate/containers.md
+          - operate/kubernetes.md
+      - Secure:
+          - operate/security.md
+          - operate/peer-certificates.md
+          - operate/kerberos.md
+          - operate/tenants.md
+      - Maintain:
+          - operate/resizing.md
+          - operate/upgrades.md
+          - operate/backup-and-restore.md
+          - operate/scheduled-backups.md
+          - operate/failover-drill.md
+      - Scale:
+          - operate/scaling.md
+          - operate/workers.md
+          - operate/proxies.md
+          - operate/several-cells.md
+          - operate/moving-tenants.md
+      - Monitor:
+          - operate/monitoring.md
+          - operate/web-page.md
+          - operate/logging.md
+      - Repair:
+          - operate/incidents.md
+          - operate/network-faults.md
+          - operate/disk-failures.md
+          - operate/healing.md
+          - operate/disaster-recovery.md
+  - Reference:
+      - General:
+          - reference/guarantees.md
+          - reference/limits.md
+          - reference/performance.md
+          - reference/glossary.md
+      - Clients:
+          - reference/command-line.md
+          - reference/http-api.md
+          - reference/python.md
+          - reference/public-api.md
+          - reference/sessions.md
+          - reference/locks.md
+          - reference/guards.md
+          - reference/history.md
+          - reference/testing.md
+      - ZooKeeper:
+          - reference/compatibility.md
+          - reference/zoo-cfg.md
+          - reference/migration.md
+      - Servers:
+          - reference/configuration.md
+          - reference/process.md
+          - reference/container-image.md
+          - reference/admin-routes.md
+          - reference/authentication.md
+          - reference/membership.md
+          - reference/backups.md
+          - reference/upgrade-notes.md
+      - Scale:
+          - reference/workers.md
+          - reference/proxies.md
+          - reference/cells.md
+          - reference/tenant-policies.md
+          - reference/tenant-moves.md
+      - Faults:
+          - reference/troubleshooting.md
+          - reference/runbooks.md
+          - reference/metrics.md
+          - reference/log-events.md
+          - reference/peer-links.md
+          - reference/storage-faults.md
+  - Internals:
       - internals/architecture.md
       - internals/raft.md
+      - internals/consistency-checks.md
       - internals/protocol.md

@@ -50,6 +50,7 @@ def test_the_blocks_run_and_do_what_the_page_says(
 
 
 def test_every_block_of_code_is_of_a_kind_that_a_test_runs() -> None:
-    kinds = re.findall(r"^```(\w+)$", PAGE.read_text(), re.MULTILINE)
-    assert set(kinds) == {"python", "java"}
-    assert kinds.count("java") == 1, "tests/interop/curator runs that one"
+    fence = re.compile(r"^```(\w+)$", re.MULTILINE)
+    assert set(fence.findall(PAGE.read_text())) == {"python"}
+    reference = "".join((ROOT / "docs/reference" / page).read_text() for page in ("locks.md", "guards.md"))
+    assert fence.findall(reference) == ["java"], "tests/interop/curator runs that one"

@@ -20,14 +20,17 @@ FOREIGN_MESSAGES = {
 }
 
 
-def test_the_readme_lists_every_page():
+def test_the_readme_and_the_site_list_every_page_once_in_the_same_groups_and_order():
     table = (ROOT / "README.md").read_text().partition("## Manual")[2]
-    assert set(re.findall(r"\(docs/([\w/-]+\.md)\)", table)) == PAGES
-
-
-def test_the_site_lists_every_page_once():
-    listed = re.findall(r"- ([\w/-]+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
-    assert sorted(listed) == sorted(PAGES)
+    rows = re.findall(r"^\| ([A-Z]\w+) \|(.*)", table, re.MULTILINE)
+    readme = [(group, re.findall(r"\(docs/([\w/-]+\.md)\)", links)) for group, links in rows]
+    nav = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
+    sections = re.findall(r"^  - (.+):\n((?:    .*\n)+)", nav, re.MULTILINE)
+    assert [(group, re.findall(r"\S+\.md", entries)) for group, entries in sections] == readme
+    assert [group for group, _ in readme] == ["Start", "Develop", "Migrate", "Operate", "Reference", "Internals"]
+    assert sorted(page for _, pages in readme for page in pages) == sorted(PAGES)
+    misplaced = [page for group, pages in readme for page in pages if not page.startswith(f"{group.lower()}/")]
+    assert misplaced == ["index.md"]
 
 
 def test_troubleshooting_quotes_real_messages():

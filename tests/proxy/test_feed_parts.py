@@ -84,5 +84,5 @@ def test_the_example_follows_the_example_cluster():
 
 
 def test_the_inherited_keys_are_documented():
-    text = (ROOT / "docs/operate/proxies.md").read_text()
+    text = (ROOT / "docs/reference/proxies.md").read_text()
     assert [key for key in INHERITED if f"`{key}`" not in text] == []

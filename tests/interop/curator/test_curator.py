@@ -240,7 +240,7 @@ def test_a_mutex_stays_taken_for_the_lock_delay_after_its_holders_session_expire
 
 
 def test_the_helper_for_curator_is_the_one_in_the_documentation() -> None:
-    page = (ROOT / "docs" / "develop/fencing.md").read_text()
+    page = (ROOT / "docs" / "reference/locks.md").read_text()
     helper = (HERE / "FencedMutex.java").read_text().partition("class ")
     assert helper[1] + helper[2] in page
 

@@ -1,4 +1,4 @@
-"""The offline ways of docs/migrate/live.md with real ZooKeeper servers."""
+"""The offline ways of docs/migrate/offline.md with real ZooKeeper servers."""
 
 from __future__ import annotations
 
