@@ -53,38 +53,38 @@ unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
 .PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
 
-help: ## this list
+help: ## list these targets
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
 
-run: $(VENV)/installed ## one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
+run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
-quick: $(VENV)/installed-test ## a part of `make test` that runs in memory, in about a minute
+quick: $(VENV)/installed-test ## run the in-memory part of `make test`, in about a minute
 	$(PYTEST) $(QUICK)
 
-test: $(VENV)/installed-test ## the tests that need nothing but Python
+test: $(VENV)/installed-test ## run the tests that need only Python
 	$(PYTEST) $(COVERED:%=--ignore=tests/%) $(SIMULATED:%=--ignore=%)
 	$(NICE_PYTEST) $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
 	$(NICE_PYTEST) $(SIMULATED)
 
-oldest: $(BIN)/python ## a member, a cluster, the API and the recipes, from a wheel, with the oldest libraries that are declared
+oldest: $(BIN)/python ## test the wheel with the oldest supported version of each library
 	$(PYTHON) -m venv --clear $(VENV)-oldest
 	$(BIN)/python -m tests.lower_bounds > $(VENV)-oldest/bounds.txt
 	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' hypothesis pytest-timeout pytest-twisted pytest-xdist
 	diff --recursive conf $(VENV)-oldest/share/znoded/conf
 	$(VENV)-oldest/bin/python -m pytest $(PARALLEL) -W ignore::DeprecationWarning $(AT_OLDEST)
 
-lint: $(VENV)/installed-lint ## types and style
+lint: $(VENV)/installed-lint ## check style and types
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy --strict
 	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(ON_WINDOWS)
 
-laptop: $(VENV)/installed-test ## the fixtures, the libraries and `znoded serve`: what the workflow runs on macOS
+laptop: $(VENV)/installed-test ## test the fixtures, the libraries and `znoded serve`, as the workflow does on macOS
 	$(PYTEST) tests/testing tests/platforms tests/client
 
-interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## foreign clients, those that are installed; see tests/interop/README.md
+interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/interop/README.md
 	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing
 
 # What the tests download beside Python packages.
@@ -111,65 +111,65 @@ control-plane:
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(KUBERNETES) --channel conda-forge \
 			kubernetes-server=1.34 kubernetes-client=1.34 etcd; fi
 
-kubernetes: $(VENV)/installed-test helm control-plane ## the Helm chart under Kubernetes' own controllers; ARGS=--short runs one case
+kubernetes: $(VENV)/installed-test helm control-plane ## test the Helm chart under Kubernetes' own controllers; ARGS=--short runs one case
 	$(BIN)/python -m tests.kubernetes $(ARGS)
 
-containers: $(VENV)/installed-test ## as root: the image, the compose file's commands and the systemd unit; see docs/operate/systemd.md
+containers: $(VENV)/installed-test ## test the image, the compose file's commands and the systemd unit; needs root; see docs/operate/systemd.md
 	$(BIN)/python -m tests.container.base
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 
-migration: $(VENV)/installed-interop ## znoded migrate run with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper
+migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version
 	$(BIN)/python -m pytest -s -m interop tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
 
-crash: $(VENV)/installed-test ## cut, kill and damage, the long way; KILLS=200 says how often the server is killed
+crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption, then kill a server under load KILLS=200 times
 	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
-drill: $(VENV)/installed-test ## three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
+drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
 	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
 
-soak: $(VENV)/installed-test ## three members and a proxy, overloaded for MINUTES=20 with MEMORY_MB=700 each: all they use must level off
+soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each; their resource use must level off
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
 
-partitions: $(VENV)/installed-test ## packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
+partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
 	$(BIN)/python -m tests.partitions $(SCENARIOS)
 	$(BIN)/python -m tests.partitions --workers 1 --tls $(SCENARIOS)
 
-sim: $(VENV)/installed-test ## simulated cells under trouble, cores and whole members; SEEDS=1000 says how many, new ones each time
+sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m pytest -m slow tests/simulation
 	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
-replay: $(VENV)/installed-test newest-python ## LOGS=200 generated logs give one state in all processes and at the last release; with micromamba, on the newest Python too
+replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated logs give the same state in every process, in the last release and, with micromamba, on the newest Python
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) --release
 
-fencing: $(VENV)/installed-test ## tokens and plain locks under pauses, kills and cuts: SEEDS=1000 simulated, ROUNDS=100 real
+fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, kills and partitions: SEEDS=1000 simulated runs, ROUNDS=100 real rounds
 	$(BIN)/python -m tests.simulation.locks $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seeds $(FIRST_SEED) $(SEEDS) --rounds $(ROUNDS)
 
-mutants: $(VENV)/installed-test ## take out each guard of Raft, its log and the order of sessions: the tests have to notice
+mutants: $(VENV)/installed-test ## mutation testing: remove each safety check from a copy of the source; a test must fail
 	$(BIN)/python -m tests.mutants
 
-consumers: $(VENV)/installed-test ## SolrCloud, ClickHouse, Spark, Zuul and tooz, through failovers; needs Debian, Java and micromamba
+consumers: $(VENV)/installed-test ## test SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java and micromamba
 	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/consumers/check_%.py)
 
-model: ## check the model of who may vote; needs spin and gcc
+model: ## model-check the rules for who may vote; needs spin and gcc
 	$(PYTHON) -m tests.model
 
-bench: $(VENV)/installed-test ## speed beside ZooKeeper, scale and costs, see docs/reference/performance.md
+bench: $(VENV)/installed-test ## benchmark against ZooKeeper, and measure scale and costs; see docs/reference/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench --traffic
 	$(BIN)/python -m bench.scale
 	$(BIN)/python -m bench.costs
 
-docs: $(VENV)/installed-docs ## the manual as a searchable site in build/site; a dead link or anchor fails it
+docs: $(VENV)/installed-docs ## build the manual in build/site; fails on a dead link or anchor
 	$(BIN)/mkdocs build --strict
 
-news: $(VENV)/installed-lint ## what the next release will say
+news: $(VENV)/installed-lint ## preview the next release's notes
 	$(BIN)/towncrier build --draft --version next
 
 # The wheel is built from the sdist, so it shows what the sdist lacks.
