@@ -24,7 +24,7 @@ from pathlib import Path
 from queue import SimpleQueue
 
 from tests.mutants.mutant import Mutant
-from tests.mutants.targets import CORE, ROOMS, ROOT, Room
+from tests.mutants.targets import CORE, ROOT, TARGETS, Target
 
 #: A mutant may make a test loop, which then fails by its own timeout. A run that is merely slow kills nothing.
 PYTEST = ["pytest", "-x", "-q", "-p", "no:cacheprovider", "--timeout=180"]
@@ -45,15 +45,17 @@ def main() -> None:
             copies.put(copy_code(Path(stack.enter_context(tempfile.TemporaryDirectory()))))
         pool = ThreadPoolExecutor(arguments.jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
-        for room in [CORE] if arguments.simulate else ROOMS:
-            chosen = [mutant for mutant in room.mutants if not arguments.names or mutant.name in arguments.names]
+        for target in [CORE] if arguments.simulate else TARGETS:
+            chosen = [mutant for mutant in target.mutants if not arguments.names or mutant.name in arguments.names]
             if not chosen:
                 continue
-            module = simulate if arguments.simulate else [*PYTEST, *room.tests]
+            module = simulate if arguments.simulate else [*PYTEST, *target.tests]
             with borrowed(copies) as copy:
                 if failed := failure(copy, module):
                     sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
-            for mutant, killer in zip(chosen, pool.map(partial(killer_of, copies, room, module), chosen), strict=True):
+            for mutant, killer in zip(
+                chosen, pool.map(partial(killer_of, copies, target, module), chosen), strict=True
+            ):
                 tried += 1
                 living += not killer
                 print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
@@ -78,10 +80,10 @@ def borrowed(copies: SimpleQueue[Path]) -> Iterator[Path]:
         copies.put(copy)
 
 
-def killer_of(copies: SimpleQueue[Path], room: Room, module: list[str], mutant: Mutant) -> str:
+def killer_of(copies: SimpleQueue[Path], target: Target, module: list[str], mutant: Mutant) -> str:
     """What fails when the module is run on the mutant; empty if nothing does."""
     with borrowed(copies) as copy:
-        path = copy / room.folder / mutant.file
+        path = copy / target.folder / mutant.file
         source = path.read_text()
         rewrite(path, mutant.made_of(source))
         try:

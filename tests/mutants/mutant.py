@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Mutant(NamedTuple):
-    """In `file`, of the folder of its room, `guard` becomes `without`. The guard is there exactly once."""
+    """In `file`, of the folder of its target, `guard` becomes `without`. The guard is there exactly once."""
 
     name: str
     file: str

@@ -11,8 +11,8 @@ from tests.mutants.mutant import Mutant
 ROOT = Path(__file__).parents[2]
 
 
-class Room(NamedTuple):
-    """`folder` and `tests` are paths from `ROOT`."""
+class Target(NamedTuple):
+    """A source folder, its mutants, and the tests that must kill them. `folder` and `tests` are paths from `ROOT`."""
 
     folder: str
     mutants: list[Mutant]
@@ -21,8 +21,8 @@ class Room(NamedTuple):
 
 _CORE_TESTS = sorted(str(each.relative_to(ROOT)) for each in ROOT.glob("tests/zab_raft/core/test_*.py"))
 #: The simulator runs last, as it takes longer than all the other tests together.
-CORE = Room("znoded/zab_raft/core", core.MUTANTS, sorted(_CORE_TESTS, key=lambda path: "simulation" in path))
-LOG = Room(
+CORE = Target("znoded/zab_raft/core", core.MUTANTS, sorted(_CORE_TESTS, key=lambda path: "simulation" in path))
+LOG = Target(
     "znoded/zab_raft/storage",
     log.MUTANTS,
     [
@@ -35,14 +35,14 @@ LOG = Room(
         "tests/crash/test_faults.py",
     ],
 )
-ACKNOWLEDGED = Room("znoded/zab_raft", log.ACKNOWLEDGED, ["tests/simulation/test_durability.py"])
-TREE = Room(
+ACKNOWLEDGED = Target("znoded/zab_raft", log.ACKNOWLEDGED, ["tests/simulation/test_durability.py"])
+TREE = Target(
     "znoded/tree",
     tree.MUTANTS,
     [f"tests/tree/test_{name}.py" for name in ("migration_txns", "apply", "sessions")],
 )
-REPLAY = Room("znoded/tree", tree.DEPENDENCES, ["tests/replay"])
-REPAIR = Room(
+REPLAY = Target("znoded/tree", tree.DEPENDENCES, ["tests/replay"])
+REPAIR = Target(
     "znoded/zab_raft",
     repair.MUTANTS,
     [
@@ -51,8 +51,8 @@ REPAIR = Room(
         "tests/zab_raft/replica/recovery/test_repair.py",
     ],
 )
-DIGESTS = Room("znoded", digests.MUTANTS, ["tests/proxy/test_digest.py", "tests/simulation/test_divergence.py"])
-VOTERS = Room(
+DIGESTS = Target("znoded", digests.MUTANTS, ["tests/proxy/test_digest.py", "tests/simulation/test_divergence.py"])
+VOTERS = Target(
     "znoded/zab_raft",
     voters.MUTANTS,
     [
@@ -62,13 +62,13 @@ VOTERS = Room(
         "tests/zab_raft/replica/test_bindings.py",
     ],
 )
-HEALING = Room(
+HEALING = Target(
     "znoded/zab_raft",
     healing.MUTANTS,
     ["tests/zab_raft/replica/recovery/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
 )
-SIMULATED_HEALING = Room("znoded/zab_raft", healing.SIMULATED, ["tests/simulation/test_lost_data.py"])
-LEASES = Room(
+SIMULATED_HEALING = Target("znoded/zab_raft", healing.SIMULATED, ["tests/simulation/test_lost_data.py"])
+LEASES = Target(
     "znoded",
     leases.MUTANTS,
     [
@@ -79,19 +79,19 @@ LEASES = Room(
         "tests/proxy/test_report_link.py",
     ],
 )
-TIMEOUTS = Room("znoded", timeouts.MUTANTS, timeouts.TESTS)
-ROOMS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
-ROOMS += [
-    Room("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
-    Room(
+TIMEOUTS = Target("znoded", timeouts.MUTANTS, timeouts.TESTS)
+TARGETS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
+TARGETS += [
+    Target("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
+    Target(
         "znoded",
         memory.SIMULATED,
         ["tests/simulation/test_features.py::test_some_seed_comes_to_each_situation[memory]"],
     ),
-    Room("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
-    Room("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),
-    Room("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),
-    Room(
+    Target("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
+    Target("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),
+    Target("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),
+    Target(
         "znoded/zab_raft",
         catch_up.MUTANTS,
         [

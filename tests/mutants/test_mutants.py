@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.mutants.mutant import Mutant
-from tests.mutants.targets import ROOMS, ROOT
+from tests.mutants.targets import ROOT, TARGETS
 
-MUTANTS = [pytest.param(room.folder, mutant, id=mutant.name) for room in ROOMS for mutant in room.mutants]
+MUTANTS = [pytest.param(target.folder, mutant, id=mutant.name) for target in TARGETS for mutant in target.mutants]
 
 
 @pytest.mark.parametrize(("folder", "mutant"), MUTANTS)
