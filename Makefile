@@ -126,7 +126,7 @@ crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
 drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
-	$(BIN)/python -m tests.cell_drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
+	$(BIN)/python -m tests.drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
 
 soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each; their resource use must level off

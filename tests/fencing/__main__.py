@@ -12,7 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.cell_drill.faults import chance
+from tests.drill.faults import chance
 from tests.fencing.drill import run_drill
 from tests.fencing.seeds import run_seeds
 

@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from pathlib import Path
 
-from tests.cell_drill import faults
-from tests.cell_drill.cell import DrillCell
+from tests.drill import faults
+from tests.drill.cell import DrillCell
 from tests.fencing.resources import require
 from tests.fencing.worker import make_tables
 from tests.support.server_process import ROOT

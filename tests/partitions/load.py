@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from tests.cell_drill.client import Client, Expired
-from tests.cell_drill.gaps import Acknowledgements
-from tests.cell_drill.registers import INITIAL, Register, RegisterUser
+from tests.drill.client import Client, Expired
+from tests.drill.gaps import Acknowledgements
+from tests.drill.registers import INITIAL, Register, RegisterUser
 from tests.partitions.cluster import Server
 from tests.support.codec import (
     CREATE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cell_drill.sequences import Named, check_names
+from tests.drill.sequences import Named, check_names
 
 
 def named(number: int, invoked_s: float, responded_s: float) -> Named:

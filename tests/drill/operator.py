@@ -8,8 +8,8 @@ import urllib.request
 from collections.abc import Iterable
 from typing import Any
 
-from tests.cell_drill.cell import SUPER_CREDENTIAL, DrillCell, Member
-from tests.cell_drill.client import Client, authenticate
+from tests.drill.cell import SUPER_CREDENTIAL, DrillCell, Member
+from tests.drill.client import Client, authenticate
 from tests.support.codec import RECONFIG, reconfig_body
 
 PATIENCE_S = 30.0

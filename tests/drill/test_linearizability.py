@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.cell_drill.linearizability import NotLinearizable, Operation, check_register, check_values
+from tests.drill.linearizability import NotLinearizable, Operation, check_register, check_values
 
 INITIAL = b"initial"
 

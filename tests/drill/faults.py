@@ -7,7 +7,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable
 
-from tests.cell_drill.cell import DrillCell
+from tests.drill.cell import DrillCell
 from znoded.testing.network import Cut
 
 DOWN_S = (0.3, 2.0)

@@ -6,9 +6,9 @@ import random
 import time
 from dataclasses import dataclass, field
 
-from tests.cell_drill.client import Client
-from tests.cell_drill.gaps import Acknowledgements
-from tests.cell_drill.linearizability import Operation, check_register
+from tests.drill.client import Client
+from tests.drill.gaps import Acknowledgements
+from tests.drill.linearizability import Operation, check_register
 from tests.support.codec import GET_DATA, SET_DATA, Stat, data_of, path_body, set_data_body, stat_of
 
 INITIAL = b"initial"

@@ -1,11 +1,11 @@
 """The drill for cells.
 
-    python -m tests.cell_drill --kills 200 --pauses 50 --cuts 50     what happens to leaders
-    python -m tests.cell_drill --proxy-faults 100                    proxies die, pause, lag, are cut off and drain
-    python -m tests.cell_drill --wipes 20                            members lose their data, and come back unaided
-    python -m tests.cell_drill --slow-disks 20 --disk-pauses 10      fsyncs are slow, or do not return; needs gcc
-    python -m tests.cell_drill --membership 5                        members join and leave, so many times around
-    python -m tests.cell_drill --catch-up 1000000                    a member comes back, or anew, to so many znodes
+    python -m tests.drill --kills 200 --pauses 50 --cuts 50     what happens to leaders
+    python -m tests.drill --proxy-faults 100                    proxies die, pause, lag, are cut off and drain
+    python -m tests.drill --wipes 20                            members lose their data, and come back unaided
+    python -m tests.drill --slow-disks 20 --disk-pauses 10      fsyncs are slow, or do not return; needs gcc
+    python -m tests.drill --membership 5                        members join and leave, so many times around
+    python -m tests.drill --catch-up 1000000                    a member comes back, or anew, to so many znodes
 
 All of it under load, with real processes; see `load` for what is checked. Ends with status 1 when something is wrong,
 and keeps data and logs of the members then.
@@ -23,12 +23,12 @@ from collections import Counter
 from itertools import cycle, islice
 from pathlib import Path
 
-from tests.cell_drill.catch_up import drill_catch_up
-from tests.cell_drill.disk_faults import DISK_PAUSES, SLOW_DISKS, WIPES
-from tests.cell_drill.faults import chance
-from tests.cell_drill.leaders import drill_leaders
-from tests.cell_drill.membership import drill_membership
-from tests.cell_drill.proxy_faults import PROXY_FAULTS
+from tests.drill.catch_up import drill_catch_up
+from tests.drill.disk_faults import DISK_PAUSES, SLOW_DISKS, WIPES
+from tests.drill.faults import chance
+from tests.drill.leaders import drill_leaders
+from tests.drill.membership import drill_membership
+from tests.drill.proxy_faults import PROXY_FAULTS
 
 
 def main() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import signal
 
-from tests.cell_drill.cell import DrillCell, Proxy
-from tests.cell_drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault, chance
+from tests.drill.cell import DrillCell, Proxy
+from tests.drill.faults import CUT_S, DOWN_S, PAUSED_S, Fault, chance
 from znoded.testing.network import Cut
 
 SLOW_S = 3.0

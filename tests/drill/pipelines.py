@@ -6,8 +6,8 @@ import asyncio
 import random
 from collections import deque
 
-from tests.cell_drill.client import Client
-from tests.cell_drill.gaps import Acknowledgements
+from tests.drill.client import Client
+from tests.drill.gaps import Acknowledgements
 from tests.support.asyncio_client import Connection
 from tests.support.codec import (
     CREATE,

@@ -7,7 +7,7 @@ import random
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from tests.cell_drill.client import Client
+from tests.drill.client import Client
 from tests.jute.factory import string
 from tests.support.asyncio_client import Connection
 from tests.support.codec import (

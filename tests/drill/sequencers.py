@@ -6,9 +6,9 @@ import random
 import time
 from collections.abc import Mapping
 
-from tests.cell_drill.client import Client
-from tests.cell_drill.gaps import Acknowledgements
-from tests.cell_drill.sequences import Named, check_names
+from tests.drill.client import Client
+from tests.drill.gaps import Acknowledgements
+from tests.drill.sequences import Named, check_names
 from tests.support.codec import CREATE, DELETE, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, create_body, delete_body
 
 DELETED_SHARE = 0.4

@@ -12,14 +12,14 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from tests.cell_drill.cell import DrillCell
-from tests.cell_drill.client import PATIENCE_S, Client
-from tests.cell_drill.contents import contents, delete_all
-from tests.cell_drill.gaps import Acknowledgements
-from tests.cell_drill.pipelines import Pipeline
-from tests.cell_drill.registers import INITIAL, Register, RegisterUser
-from tests.cell_drill.sequencers import Sequencer, SequentialFolder
-from tests.cell_drill.watchers import DataWatcher, FolderWatcher
+from tests.drill.cell import DrillCell
+from tests.drill.client import PATIENCE_S, Client
+from tests.drill.contents import contents, delete_all
+from tests.drill.gaps import Acknowledgements
+from tests.drill.pipelines import Pipeline
+from tests.drill.registers import INITIAL, Register, RegisterUser
+from tests.drill.sequencers import Sequencer, SequentialFolder
+from tests.drill.watchers import DataWatcher, FolderWatcher
 from tests.support.codec import CREATE, EPHEMERAL, EXISTS, NO_NODE, PING, create_body, data_of, path_body
 
 ROOT = b"/drill"

@@ -13,10 +13,10 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
-from tests.cell_drill.cell import DrillCell, Member
-from tests.cell_drill.client import Client
-from tests.cell_drill.operator import Operator, settled
-from tests.cell_drill.probe import Probe, Reads
+from tests.drill.cell import DrillCell, Member
+from tests.drill.client import Client
+from tests.drill.operator import Operator, settled
+from tests.drill.probe import Probe, Reads
 from tests.support.codec import (
     CREATE,
     GET_DATA,

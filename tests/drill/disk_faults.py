@@ -6,10 +6,10 @@ import asyncio
 import time
 from functools import partial
 
-from tests.cell_drill.cell import DrillCell, Member
-from tests.cell_drill.client import ALL_SEEN, TIMEOUT_MS
-from tests.cell_drill.faults import DOWN_S, Fault, chance
-from tests.cell_drill.operator import settled
+from tests.drill.cell import DrillCell, Member
+from tests.drill.client import ALL_SEEN, TIMEOUT_MS
+from tests.drill.faults import DOWN_S, Fault, chance
+from tests.drill.operator import settled
 from tests.support.asyncio_client import Connection
 
 #: Both are longer than the clients' session timeout.

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Collection
 from pathlib import Path
 
-from tests.cell_drill.disk import Disk, build_library
+from tests.drill.disk import Disk, build_library
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from znoded.testing.network import Network

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from tests.cell_drill.client import Client
+from tests.drill.client import Client
 from tests.support.codec import DELETE, GET_CHILDREN, GET_DATA, NO_NODE, data_of, delete_body, names_of, path_body
 
 AT_ONCE = 500

@@ -9,10 +9,10 @@ from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 
-from tests.cell_drill.cell import DrillCell, Member
-from tests.cell_drill.leaders import told_round
-from tests.cell_drill.load import Load
-from tests.cell_drill.operator import Operator, settled
+from tests.drill.cell import DrillCell, Member
+from tests.drill.leaders import told_round
+from tests.drill.load import Load
+from tests.drill.operator import Operator, settled
 
 REFUSED_WITHIN_S = 15.0
 DOWN_S = 0.5

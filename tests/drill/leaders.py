@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from tests.cell_drill.cell import DrillCell
-from tests.cell_drill.disk_faults import DISK_PAUSE_S, DISK_PAUSES, SLOW_DISKS, WIPES
-from tests.cell_drill.faults import Fault, chance, cut, kill, pause
-from tests.cell_drill.gaps import told
-from tests.cell_drill.load import Load, Result
-from tests.cell_drill.proxy_faults import PROXY_FAULTS
+from tests.drill.cell import DrillCell
+from tests.drill.disk_faults import DISK_PAUSE_S, DISK_PAUSES, SLOW_DISKS, WIPES
+from tests.drill.faults import Fault, chance, cut, kill, pause
+from tests.drill.gaps import told
+from tests.drill.load import Load, Result
+from tests.drill.proxy_faults import PROXY_FAULTS
 
 FAULTS: dict[str, Fault] = {"kill": kill, "pause": pause, "cut": cut}
 FAULTS |= PROXY_FAULTS | WIPES | SLOW_DISKS | DISK_PAUSES
