@@ -49,7 +49,7 @@ from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.snapshot_wire import Part, encode_part
 from znoded.zab_raft.replica.checkpoints import archive
-from znoded.zab_raft.replica.state import CellState
+from znoded.zab_raft.replica.members.cluster_state import CellState
 from znoded.zab_raft.storage import increment, segment
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import Origin

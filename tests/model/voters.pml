@@ -258,7 +258,7 @@ inline acknowledge() {
     acknowledged = acknowledged | BIT(head)
 }
 
-/* The first entry of a new cluster, from the state of m (replica/startup/bootstrap.py). */
+/* The first entry of a new cluster, from the state of m (replica/startup/from_seed.py). */
 inline begin_cluster(jump) {
     last++;
     log[last].cluster = last;
@@ -401,7 +401,7 @@ inline found() {
 #define WELCOMES(a, b) (log[dir[a].at].binding[b] == dir[b].incarnation)
 #endif
 
-/* a was listed at the founding, and its seed has more than the cluster began with (replica/state.py). */
+/* a was listed at the founding, and its seed has more than the cluster began with (replica/members/cluster_state.py). */
 #ifdef LATE_SEED_JOINS
 #define WOULD_LOSE(k, a) false
 #else
@@ -527,7 +527,7 @@ inline committed() {
     if :: COUNT(DECIDERS(before)) == 5 -> REACHED(five_voters_commit) :: else fi
 }
 
-/* ---- Changes of the membership (replica/membership.py, replica/bindings.py) ---- */
+/* ---- Changes of the membership (replica/membership.py, replica/members/bindings.py) ---- */
 
 inline remove(gone) {
     if
@@ -559,7 +559,7 @@ inline add(added) {
 #endif
 #define MAY_PROMOTE(a) (IN(log[head].joining, a) && !log[head].outgoing && dir[a].at && LINKED(m, a))
 
-/* The process with directory d asks for the id of member a, which belongs to another one (replica/recovery/replacement.py). */
+/* The process with directory d asks for the id of member a, which belongs to another one (replica/members/replacement.py). */
 #define APPLIES(a, d) (IN(log[head].members, a) && !log[head].outgoing && a != m && !dir[d].cluster && \
     log[head].binding[a] && log[head].binding[a] != dir[d].incarnation)
 

@@ -18,7 +18,7 @@ SIMULATED = [
     Mutant("hung-checkpoint-is-not-noticed", _WATCHDOG, "self._hangs() or ", ""),
     Mutant(
         "log-is-not-kept-for-a-transfer",
-        "replica/checkpoints/retention.py",
+        "replica/loop/log_writer.py",
         "max(limit_bytes, self._advancing_bytes)",
         "limit_bytes",
     ),
@@ -65,6 +65,6 @@ MUTANTS = [
     ),
     Mutant("rate-limit-is-no-progress", _SEND, "max(self._progressed_s, self._next_send_s)", "self._progressed_s"),
     Mutant("verification-has-no-steps", "storage/checkpoint.py", "        self._on_read()\n", ""),
-    Mutant("log-fills-the-disk", "replica/checkpoints/retention.py", "min(room_bytes, ", "max(room_bytes, "),
+    Mutant("log-fills-the-disk", "replica/loop/log_writer.py", "min(room_bytes, ", "max(room_bytes, "),
     Mutant("log-is-kept-for-an-idle-member", "core/leadership.py", "progress.idle_ticks += 1", "pass"),
 ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-REPLACER = "replica/recovery/replacement.py"
+REPLACER = "replica/members/replacement.py"
 
 MUTANTS = [
     Mutant("connected-member-is-evicted", REPLACER, " and not self._peers.is_in_contact(each)]", "]"),
@@ -14,7 +14,7 @@ MUTANTS = [
     Mutant("stuck-member-blocks-all", REPLACER, "_ticks_since_last += 1", "_ticks_since_last += 0"),
     Mutant("crash-loop-has-no-backoff", REPLACER, "min(2 * elections,", "min(elections,"),
     Mutant("old-meta-is-overwritten", "storage/directory.py", "if not self.has_old_files:", "if True:"),
-    Mutant("bindings-pile-up", "replica/state.py", " if not configuration.has_left(raft_id)}", "}"),
+    Mutant("bindings-pile-up", "replica/members/cluster_state.py", " if not configuration.has_left(raft_id)}", "}"),
     Mutant("given-up-cluster-is-joined", "peers/join.py", "connection.other.cell == self.table.given_up", "False"),
     Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
     Mutant("conflict-is-ignored", "core/raft.py", "if contradicts and index <= leader_commit:", "if False:"),
@@ -24,11 +24,11 @@ MUTANTS = [
     Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
     Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
     Mutant("given-up-member-is-not-called", "peers/dialler.py", " or is_successor(", " or 0 and is_successor("),
-    Mutant("voters-id-is-free", "replica/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
+    Mutant("voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
 ]
 #: The simulator has to notice these.
 SIMULATED = [
-    Mutant("nobody-is-replaced", "replica/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
+    Mutant("nobody-is-replaced", "replica/members/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
     Mutant(
         "excluded-member-stays-down", "replica/startup/startup.py", "except Excluded as error", "except () as error"
     ),

@@ -7,24 +7,29 @@ from tests.mutants.mutant import Mutant
 MUTANTS = [
     Mutant(
         "any-directory-gets-a-bound-id",
-        "replica/bindings.py",
+        "replica/members/bindings.py",
         "cell.bindings.get(raft_id) == other.incarnation",
         "raft_id in cell.bindings",
     ),
-    Mutant("upgrade-records-nobody", "replica/bindings.py", " **self._peers.incarnations.known,", ""),
+    Mutant("upgrade-records-nobody", "replica/members/bindings.py", " **self._peers.incarnations.known,", ""),
     Mutant(
         "founders-are-not-bound", "replica/startup/state.py", "if member.number in found.incarnations:", "if False:"
     ),
-    Mutant("bindings-are-not-stored", "replica/state.py", "if self.bindings else None", "if False else None"),
+    Mutant(
+        "bindings-are-not-stored",
+        "replica/members/cluster_state.py",
+        "if self.bindings else None",
+        "if False else None",
+    ),
     Mutant(
         "gate-ignores-bindings",
-        "replica/membership_tracker.py",
+        "replica/members/tracker.py",
         "self._peers.incarnations.bind(self.cell.bindings, node.configuration.has_left)",
         "pass",
     ),
     Mutant(
         "late-seed-is-set-aside",
-        "replica/bindings.py",
+        "replica/members/bindings.py",
         "if seed and owner is None and cell.would_lose(raft_id, seed):",
         "if False:",
     ),
@@ -33,7 +38,7 @@ MUTANTS = [
     Mutant("removed-member-founds", "peers/bootstrap.py", "        if self.was_member:", "        if False:"),
     Mutant(
         "removed-member-runs-standalone",
-        "replica/startup/bootstrap.py",
+        "replica/startup/from_seed.py",
         "if standalone and has_been",
         "if 0 and has_been",
     ),

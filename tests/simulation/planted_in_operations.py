@@ -13,9 +13,9 @@ from znoded.zab_raft.peers import bootstrap, join
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.replica import replica
-from znoded.zab_raft.replica.bindings import Binder
+from znoded.zab_raft.replica.members.bindings import Binder
+from znoded.zab_raft.replica.members.cluster_state import CellState
 from znoded.zab_raft.replica.recovery import repair
-from znoded.zab_raft.replica.state import CellState
 
 
 def _gives(value: object) -> Callable[[Any], Any]:

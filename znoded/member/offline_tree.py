@@ -20,7 +20,7 @@ from znoded.tree.reconfig import clear_roster
 from znoded.tree.tree import Tree
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
-from znoded.zab_raft.replica.startup.bootstrap import StoredState
+from znoded.zab_raft.replica.startup.from_seed import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint, ReadTable
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Origin

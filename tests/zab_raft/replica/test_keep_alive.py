@@ -3,7 +3,7 @@
 import pytest
 
 from tests.zab_raft.replica.cell import Cell
-from znoded.zab_raft.replica.keep_alive import BUSY_LIMIT_S
+from znoded.zab_raft.replica.running import BUSY_LIMIT_S
 
 
 def be_busy(cell, numbers, seconds, keeps_alive=True):

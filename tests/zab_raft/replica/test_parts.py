@@ -9,10 +9,10 @@ from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.journal import member, original
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.checkpoints.retention import CATCHING_UP_FACTOR, Retention
-from znoded.zab_raft.replica.leadership.candidacy import FIRST_DELAY_S, RANK_DELAY_S, Candidacy
+from znoded.zab_raft.replica.leadership.elections import FIRST_DELAY_S, RANK_DELAY_S, Candidacy
+from znoded.zab_raft.replica.loop.log_writer import CATCHING_UP_FACTOR, Retention
 from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals, Proposal
-from znoded.zab_raft.replica.state import CellState, decode_configuration, encode_configuration
+from znoded.zab_raft.replica.members.cluster_state import CellState, decode_configuration, encode_configuration
 
 IDS = st.frozensets(st.integers(1, 300), max_size=7)
 

@@ -19,9 +19,9 @@ from znoded.zab_raft.replica.loop import proposals as proposals_module
 from znoded.zab_raft.storage import checkpointer as checkpointer_module
 from znoded.zab_raft.storage import log_thread as log_thread_module
 from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.checkpointer import malloc_trim
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import Changes
-from znoded.zab_raft.storage.malloc_trim import malloc_trim
 
 
 def no_room(*_: object) -> None:

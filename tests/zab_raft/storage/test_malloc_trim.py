@@ -9,7 +9,7 @@ WITHOUT_CTYPES = """
 import sys
 sys.modules["_ctypes"] = None
 import znoded.service
-from znoded.zab_raft.storage.malloc_trim import malloc_trim
+from znoded.zab_raft.storage.checkpointer import malloc_trim
 malloc_trim()
 """
 

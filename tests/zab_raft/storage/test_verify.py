@@ -15,10 +15,11 @@ from znoded.jute.primitives import JuteError
 from znoded.zab_raft.errors import CheckpointDamaged, CheckpointFailed
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.peers.snapshot_send import ChunkReader
-from znoded.zab_raft.storage import crash_probe, rebuild
+from znoded.zab_raft.storage import checkpointer as rebuild
+from znoded.zab_raft.storage import crash_probe
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
+from znoded.zab_raft.storage.checkpointer import compact_if_sparse, rewrite
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
-from znoded.zab_raft.storage.rebuild import compact_if_sparse, rewrite
 
 NODES = {b"/node-%04d" % number: b"value %d" % number for number in range(1500)}
 

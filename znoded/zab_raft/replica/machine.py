@@ -9,8 +9,8 @@ from typing import NamedTuple, Protocol
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.proxies import Proxies
-from znoded.zab_raft.storage import state_machine
 from znoded.zab_raft.storage.checkpoint import ReadTable
+from znoded.zab_raft.storage.checkpointer import CheckpointedMachine
 from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.increment import Changes
 
@@ -70,7 +70,7 @@ class OfflineMachine(Protocol):
         """Apply the first entry of a new cell with these members; a standalone one has none."""
 
 
-class StateMachine(state_machine.StateMachine, Protocol):
+class StateMachine(CheckpointedMachine, Protocol):
     """The replicated state. All calls but `read_ahead` come in the reactor's thread.
 
     `load` may come at any time: a snapshot from the leader took the place of the state, and of what had changed in it

@@ -14,14 +14,14 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer
+from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.leadership.elections import DISK_FAULT, Elections
-from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.loop.backpressure import Backpressure
 from znoded.zab_raft.replica.loop.commit_notices import CommitNotices
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest
 from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.machine import LeaderListener
-from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.recovery.digests import Digests
 
 #: A TELL frame that asks the leader to hand over: this, then the number of the successor or nothing. It is shorter than

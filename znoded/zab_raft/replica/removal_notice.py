@@ -12,7 +12,7 @@ from typing import NamedTuple
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Mode, Progress
-from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.driver import Lifecycle
 
 #: How often the leader checks. It is also the time that the commit notice has to leave.
 POLL_S = 0.005

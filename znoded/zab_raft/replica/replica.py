@@ -24,44 +24,42 @@ from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
-from znoded.zab_raft.replica.checkpoints.log_catch_up import LogCatchUp
-from znoded.zab_raft.replica.checkpoints.retention import Retention
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.checkpoints.watchdog import CheckpointWatchdog
+from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.keep_alive import BUSY_LIMIT_S, signs_of_life
 from znoded.zab_raft.replica.leadership.elections import Elections
+from znoded.zab_raft.replica.leadership.handover import LossyLeader
 from znoded.zab_raft.replica.leadership.health import DiskMonitor, StallDetector
-from znoded.zab_raft.replica.leadership.lossy_leader import LossyLeader
 from znoded.zab_raft.replica.leadership.upgrade import Upgrade
-from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.loop.backpressure import Backpressure
 from znoded.zab_raft.replica.loop.commit_notices import CommitNotices
 from znoded.zab_raft.replica.loop.group_commit import GroupCommit
+from znoded.zab_raft.replica.loop.log_reads import LogCatchUp, Replay
+from znoded.zab_raft.replica.loop.log_writer import Retention, WriteQueue
 from znoded.zab_raft.replica.loop.note_schedule import NoteSchedule
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest
 from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
-from znoded.zab_raft.replica.loop.replay import Replay
 from znoded.zab_raft.replica.loop.throttle import Throttle
-from znoded.zab_raft.replica.loop.write_queue import WriteQueue
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents, Receivers
 from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
 from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
+from znoded.zab_raft.replica.running import BUSY_LIMIT_S, signs_of_life
 from znoded.zab_raft.replica.startup.startup import MakePeers, Startup
 from znoded.zab_raft.replica.startup.state import Recovered
 from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
-from znoded.zab_raft.storage.backup import copy_checkpoint
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
 from znoded.zab_raft.storage.checkpointer import Checkpointer, checkpoint_pool
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_thread import LogThread, tell_room
+from znoded.zab_raft.storage.seed import copy_checkpoint
 
 #: How long a member that stops waits for its proposals, and then for another leader.
 STOP_TIMEOUT_S = 2.0

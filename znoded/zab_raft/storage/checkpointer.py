@@ -1,12 +1,16 @@
 """Keeps the checkpoint behind a member's state, in a thread: in turn, when enough has changed, or on demand.
 
-It also verifies the checkpoint now and then, rewrites a damaged one from memory, and compacts a sparse one.
+It also verifies the checkpoint now and then, rewrites a damaged one from memory, and compacts a sparse one. Both build
+a new file in a directory inside the checkpoint's, verify it, and rename it into place.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
-from typing import Any, NamedTuple, TypeVar, cast
+import os
+import shutil
+from collections.abc import Callable, Collection, Generator, Iterator
+from contextlib import closing, contextmanager
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from twisted.internet.defer import Deferred, inlineCallbacks, succeed
 from twisted.internet.threads import deferToThreadPool
@@ -17,22 +21,57 @@ from twisted.python.threadpool import ThreadPool
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, SCRATCH, Checkpoint, ReadTable
 from znoded.zab_raft.storage.increment import Changes
-from znoded.zab_raft.storage.malloc_trim import malloc_trim
 from znoded.zab_raft.storage.options import StorageOptions
-from znoded.zab_raft.storage.rebuild import compact_if_sparse, rewrite
-from znoded.zab_raft.storage.state_machine import StateMachine
 from znoded.zab_raft.storage.table_digests import state_digest
 
+#: A file may be this much larger than twice its data. Compaction copies the data, so its cost stays below that of the
+#: writes that left the free pages.
+SLACK_BYTES = 16 << 20
 T = TypeVar("T")
-
 _log = Logger()
-
 #: So many changes, in one increment or in several, leave gaps in memory that the next ones will not all fill.
 TRIMMED_ITEMS = 50_000
 #: Damage that is found while the member runs is repaired from memory; the next start would find it too late for that.
 SCRUB_INTERVAL_S = 3600.0
+
+
+class CheckpointedMachine(Protocol):
+    """The part of a state machine that checkpoints need. All calls come in the reactor's thread."""
+
+    @property
+    def loose_tables(self) -> Collection[bytes]:
+        """Tables whose items count only while an item of another table refers to them.
+
+        Their new items may be stored before what refers to them. Nobody reads them all, so each has its own checksum.
+        Their keys are short.
+        """
+
+    def check_loose(self, read_table: ReadTable, read_part: Callable[[bytes, bytes, slice], bytes | None]) -> str:
+        """What is wrong with the stored items of `loose_tables`; empty if nothing. Called in another thread."""
+
+    @property
+    def dirty_bytes(self) -> int:
+        """About how many bytes `take_changes` would return."""
+
+    def load(self, read_table: ReadTable) -> None:
+        """Become the state that these tables hold."""
+
+    def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
+        """Apply commands whose log indexes are `first_index`, `first_index + 1`, ..; never raises for any command."""
+
+    def take_changes(self) -> Changes:
+        """All that changed since the last call, as of the last applied command.
+
+        Another thread reads it from here on, so the machine has to leave it as it is.
+        """
+
+    def take_everything(self) -> Changes:
+        """As `take_changes`, but for an empty checkpoint: the stored one is damaged, and nothing of it is kept."""
+
+    def restore_changes(self, changes: Changes) -> None:
+        """Take back changes that could not be stored; newer ones win."""
 
 
 def checkpoint_pool() -> ThreadPool:
@@ -58,7 +97,7 @@ class Checkpointer:
         reactor: Reactor,
         options: StorageOptions,
         store: Checkpoint,
-        machine: StateMachine,
+        machine: CheckpointedMachine,
         next_increment: Callable[[], Increment | None],
         on_stored: Callable[[Snapshot], None],
         on_fatal: Callable[[BaseException], None],
@@ -214,3 +253,67 @@ class Checkpointer:
 
     def _schedule(self) -> None:
         self._timer = self._reactor.callLater(self._options.checkpoint_interval_ms / 1000, self._in_turn)
+
+
+def rewrite(store: Checkpoint, tables: Changes, index: int, term: int, loose_tables: Collection[bytes]) -> None:
+    """Replace the checkpoint by one that holds exactly these tables. Raises `CheckpointFailed`."""
+    with _replacement(store) as path, closing(Checkpoint(path, store.files, loose_tables)) as new:
+        new.write(tables, index, term)
+
+
+def compact_if_sparse(store: Checkpoint) -> int:
+    """Shrink the file if most of it is free pages, which LMDB reuses but never releases. Returns the bytes freed.
+
+    Not while a snapshot or backup is read from it, nor if the copy would take room that the log may need. Raises
+    `CheckpointFailed`.
+    """
+    path = os.path.join(store.path, DATA_FILE)
+    size_bytes = os.path.getsize(path)
+    if size_bytes <= SLACK_BYTES or store.is_being_read:
+        return 0
+    used_bytes = store.used_bytes()
+    if size_bytes <= 2 * used_bytes + SLACK_BYTES or shutil.disk_usage(path).free < 2 * used_bytes:
+        return 0
+    with _replacement(store) as scratch:
+        store.backup(scratch)
+    return size_bytes - os.path.getsize(path)
+
+
+@contextmanager
+def _replacement(store: Checkpoint) -> Iterator[str]:
+    """An empty directory. The durable checkpoint that is left in it takes the place of `store`."""
+    path = os.path.join(store.path, SCRATCH)
+    shutil.rmtree(path, ignore_errors=True)
+    try:
+        store.files.make_directory(path)
+        yield path
+        with closing(Checkpoint(path, store.files)) as new:
+            new.source().close()
+        store.install(path)
+    except OSError as error:
+        raise CheckpointFailed(f"the checkpoint in {store.path} cannot be rebuilt: {error}") from error
+    finally:
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def _find_malloc_trim() -> Callable[[int], object] | None:
+    """None where the C library is another one, or Python was built without ctypes."""
+    try:
+        import ctypes
+
+        trim: Callable[[int], object] = ctypes.CDLL(None).malloc_trim
+    except (ImportError, OSError, AttributeError):
+        return None
+    return trim
+
+
+_malloc_trim = _find_malloc_trim()
+
+
+def malloc_trim() -> None:
+    """Give memory that was needed once back to the system.
+
+    It takes some tens of ms with a large heap, and does not hold the interpreter meanwhile: for a thread.
+    """
+    if _malloc_trim is not None:
+        _malloc_trim(0)

@@ -12,10 +12,10 @@ from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
 from znoded.volume import contents_of
-from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.errors import BackupExists, DirectoryError
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.directory import UNFINISHED_SEED, Meta, Origin, take_lock
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.directory import UNFINISHED_SEED, DataDirectory, Meta, Origin, take_lock
+from znoded.zab_raft.storage.files import DIRECTORY_MODE, Files
 from znoded.zab_raft.storage.increment import Changes
 
 #: What an operator who prepares a directory, or an attempt that was killed, leaves there.
@@ -144,3 +144,19 @@ def _hand_over(path: str, names_before: Collection[str]) -> None:
     made += _files_of_parts(path)
     for each in made:
         os.chown(each, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+def copy_checkpoint(directory: DataDirectory, store: Checkpoint, path: str) -> None:
+    """Make a data directory `path` with the checkpoint and no log. Blocks; raises CheckpointFailed or OSError."""
+    try:
+        os.mkdir(path, DIRECTORY_MODE)
+    except FileExistsError:
+        # It may be of this state. But a member that was restored comes to the same zxid again with another one.
+        raise BackupExists(f"{path} already exists: move it away to make a new backup") from None
+    try:
+        store.backup(os.path.join(path, "state"))
+        directory.found_copy(path)  # the last of it, which makes it one to start on
+        directory.files.sync_directory(os.path.dirname(os.path.abspath(path)))
+    except BaseException:
+        shutil.rmtree(path, ignore_errors=True)  # it was not there before
+        raise

@@ -15,7 +15,7 @@ from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.faults import lag_behind_the_log
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.messages import InstallSnapshot
-from znoded.zab_raft.replica.checkpoints.retention import Retention
+from znoded.zab_raft.replica.loop.log_writer import Retention
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 
@@ -85,7 +85,7 @@ def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:
     if limit == "size":
-        monkeypatch.setattr("znoded.zab_raft.replica.checkpoints.retention.ADVANCING_BYTES", -(1 << 40))
+        monkeypatch.setattr("znoded.zab_raft.replica.loop.log_writer.ADVANCING_BYTES", -(1 << 40))
     else:
         monkeypatch.setattr("shutil.disk_usage", lambda _path: SimpleNamespace(free=100_000))
     cell = Cell(quick_path).start()

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.replica.leadership.lossy_leader import (
+from znoded.zab_raft.replica.leadership.handover import (
     GOOD_ELECTIONS,
     PAUSE_ELECTIONS,
     TRYING_ELECTIONS,

@@ -7,7 +7,7 @@ from typing import cast
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState, Snapshot
 from znoded.zab_raft.core.node import Ready
-from znoded.zab_raft.replica.loop.write_queue import WriteQueue
+from znoded.zab_raft.replica.loop.log_writer import WriteQueue
 from znoded.zab_raft.storage.log import Batch, Readies
 
 

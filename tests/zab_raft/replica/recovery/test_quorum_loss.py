@@ -16,8 +16,8 @@ from tests.zab_raft.replica.recovery.quorum_loss import BY, lose_majority, recov
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import CellAbandoned, DirectoryError, LogDamaged
 from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.replica.members.cluster_state import read_cell
 from znoded.zab_raft.replica.recovery.records import Renewals
-from znoded.zab_raft.replica.state import read_cell
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
 

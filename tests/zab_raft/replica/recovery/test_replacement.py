@@ -15,7 +15,7 @@ from tests.zab_raft.replica.journal import CellJournal
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
-from znoded.zab_raft.replica.recovery.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS
+from znoded.zab_raft.replica.members.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS
 from znoded.zab_raft.storage.files import Files
 
 LONG_S = 3 * ABSENT_ELECTIONS

@@ -13,11 +13,11 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.replica.checkpoints.evidence import keep_evidence
-from znoded.zab_raft.replica.checkpoints.retention import Retention
+from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.leadership.health import DiskMonitor
-from znoded.zab_raft.replica.lifecycle import Lifecycle
-from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.loop.log_writer import Retention
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer, Increment

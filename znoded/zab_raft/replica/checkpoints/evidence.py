@@ -9,9 +9,9 @@ import os
 import shutil
 
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.storage.backup import copy_checkpoint
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.seed import copy_checkpoint
 
 FOLDER = "diverged"
 #: The repair needs room for the old checkpoint and for the leader's.

@@ -15,12 +15,12 @@ from znoded.zab_raft.core.progress import Mode
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
+from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.lifecycle import Lifecycle
-from znoded.zab_raft.replica.loop.write_queue import Arrival, WriteQueue
+from znoded.zab_raft.replica.loop.log_writer import Arrival, WriteQueue
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
-from znoded.zab_raft.replica.membership_tracker import MembershipTracker
-from znoded.zab_raft.replica.state import CellState, read_cell
+from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer

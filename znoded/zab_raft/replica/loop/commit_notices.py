@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.replica.lifecycle import Lifecycle
+from znoded.zab_raft.replica.driver import Lifecycle
 
 #: No notice waits longer.
 PERIOD_S = 0.002

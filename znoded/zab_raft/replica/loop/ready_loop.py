@@ -16,21 +16,19 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.checkpoints.log_catch_up import LogCatchUp
-from znoded.zab_raft.replica.checkpoints.retention import Retention
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer
+from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.leadership.elections import Elections
 from znoded.zab_raft.replica.leadership.upgrade import Upgrade
-from znoded.zab_raft.replica.lifecycle import Lifecycle
 from znoded.zab_raft.replica.loop.commit_notices import CommitNotices
 from znoded.zab_raft.replica.loop.group_commit import CROWD_COMMANDS, GroupCommit
+from znoded.zab_raft.replica.loop.log_reads import LogCatchUp, Replay
+from znoded.zab_raft.replica.loop.log_writer import Retention, WriteQueue
 from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
-from znoded.zab_raft.replica.loop.replay import Replay
 from znoded.zab_raft.replica.loop.throttle import Throttle
-from znoded.zab_raft.replica.loop.write_queue import WriteQueue
 from znoded.zab_raft.replica.machine import StateMachine
-from znoded.zab_raft.replica.membership_tracker import MembershipTracker
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.recovery.digests import Digests
 from znoded.zab_raft.replica.removal_notice import RemovalNotice
 from znoded.zab_raft.replica.timings import Timings

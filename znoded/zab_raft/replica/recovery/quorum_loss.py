@@ -32,9 +32,9 @@ from znoded.zab_raft.membership.standing import Standing, read_standing, write_s
 from znoded.zab_raft.peers import incarnations
 from znoded.zab_raft.peers.identity import successor_id
 from znoded.zab_raft.replica.machine import OfflineMachine
+from znoded.zab_raft.replica.members.cluster_state import CellState
 from znoded.zab_raft.replica.recovery.records import Renewal, Renewals
-from znoded.zab_raft.replica.startup.bootstrap import StoredState
-from znoded.zab_raft.replica.state import CellState
+from znoded.zab_raft.replica.startup.from_seed import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin

@@ -37,8 +37,8 @@ from znoded.zab_raft.errors import (
     StateDiverged,
 )
 from znoded.zab_raft.membership.standing import read_standing
+from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash

@@ -25,7 +25,7 @@ from znoded.zab_raft.replica.machine import Application, StateMachine
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
 from znoded.zab_raft.replica.recovery.repair import advising, finish_repair, repairing
-from znoded.zab_raft.replica.startup.bootstrap import Seed, seed_origin
+from znoded.zab_raft.replica.startup.from_seed import Seed, seed_origin
 from znoded.zab_raft.replica.startup.state import Recovered, enter, recover
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory

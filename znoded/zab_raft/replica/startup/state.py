@@ -16,8 +16,8 @@ from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.identity import new_cell_id
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
+from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
 from znoded.zab_raft.replica.recovery.records import look_for_renewal
-from znoded.zab_raft.replica.state import CellState, read_cell
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Log

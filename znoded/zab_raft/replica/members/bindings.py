@@ -20,8 +20,8 @@ from znoded.zab_raft.peers.gate import why_replaced
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.recovery.replacement import Replacer
-from znoded.zab_raft.replica.state import CellState
+from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.members.replacement import Replacer
 
 _APPLICANT = Struct(">Q16s")
 

@@ -13,11 +13,11 @@ from znoded.zab_raft.membership.standing import StandingRecorder
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.replica.bindings import Binder
 from znoded.zab_raft.replica.machine import MembershipCommand
+from znoded.zab_raft.replica.members.bindings import Binder
+from znoded.zab_raft.replica.members.cluster_state import Addresses, CellState
+from znoded.zab_raft.replica.members.replacement import Replacer
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.recovery.replacement import Replacer
-from znoded.zab_raft.replica.state import Addresses, CellState
 from znoded.zab_raft.storage.directory import DataDirectory
 
 
