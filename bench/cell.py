@@ -1,28 +1,26 @@
-"""Cells of several servers on the loopback interface: znoded's, and a ZooKeeper ensemble to measure beside."""
+"""Clusters of several servers on the loopback interface: znoded's, and a ZooKeeper ensemble to measure beside."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench.driver import Relay
-from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError, four_letter_word
+from bench.server import LOOPBACK, Server, ServerError
 from bench.znoded import Znoded, quoted
 from bench.zookeeper import HEAP_MB, TLS_STORES, ZooKeeper
+from znoded.testing.local_cluster import LocalCluster
 
 MEMBERS = 3
-LEADS = b"Mode: leader"
-FOLLOWS = b"Mode: follower"
 
 
-class Cell:
+class Cluster(LocalCluster[Server]):
     """Servers that are started and stopped together, and loaded as one. With a `relay`, they talk through it."""
 
     def __init__(self, members: Sequence[Server], relay: Relay | None = None) -> None:
+        super().__init__(members)
         self.name = members[0].name
         self.knows_serializable = members[0].knows_serializable
-        self.members = members
         self.relay = relay
 
     @property
@@ -34,39 +32,25 @@ class Cell:
         """Return once every member serves clients, and one of them leads."""
         if self.relay:
             self.relay.start()
-        for member in self.members:
-            member.launch()
-        for member in self.members:
-            member.wait_until_serving()
+        super().start()
         self.leader()
-
-    def leader(self) -> Server:
-        """The member that leads, as soon as one does."""
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while time.monotonic() < deadline:
-            for member in self.members:
-                if LEADS in four_letter_word(member.client_port, b"srvr"):
-                    return member
-            time.sleep(POLL_INTERVAL_S)
-        raise ServerError(f"no member of {self.name}'s cell leads after {START_TIMEOUT_S} s")
 
     def follower_port(self) -> int:
         """Where clients reach a member that follows now."""
         for member in self.members:
-            if FOLLOWS in four_letter_word(member.client_port, b"srvr"):
+            if member.mode() == "follower":
                 return member.ports[0]
-        raise ServerError(f"no member of {self.name}'s cell is a follower")
+        raise ServerError(f"no member of {self.name}'s cluster is a follower")
 
     def stop(self) -> None:
         """End all of them in an orderly way."""
-        for member in self.members:
-            member.stop()
+        super().stop()
         if self.relay:
             self.relay.stop()
 
 
 class ZnodedMember(Znoded):
-    """One of a cell, with its ordinary settings. `client_ports` and `peer_ports` are those of all members.
+    """One of a cluster, with its ordinary settings. `client_ports` and `peer_ports` are those of all members.
 
     Those after the first `MEMBERS` are learners.
     """
@@ -113,8 +97,8 @@ class ZooKeeperMember(ZooKeeper):
         return text
 
 
-def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cell:
-    """A cell that takes three ports for each member, below this directory.
+def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cluster:
+    """A cluster that takes three ports for each member, below this directory.
 
     `relayed` takes a fourth. The membership then names only the relay's ports, so no member can bypass it.
     """
@@ -124,16 +108,16 @@ def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) ->
         for number, admin in enumerate(admin_ports, 1)
     ]
     if not relayed:
-        return Cell(members)
+        return Cluster(members)
     routes = {port: next(ports) for port in peer_ports}
     for member, port in zip(members, routes.values(), strict=True):
         member.listen_port = port
-    return Cell(members, Relay(routes))
+    return Cluster(members, Relay(routes))
 
 
 def zookeeper_cell(
     jars: Path, directory: Path, ports: Iterator[int], heap_mb: int = HEAP_MB, relayed: bool = False
-) -> Cell:
+) -> Cluster:
     """An ensemble that takes three ports for each member, below this directory.
 
     `relayed` takes a fourth. A server listens where its own line says, so only the others' lines name the relay.
@@ -152,4 +136,4 @@ def zookeeper_cell(
         ZooKeeperMember(jars, directory / str(number), number, port, servers(number), heap_mb)
         for number, port in enumerate(client_ports, 1)
     ]
-    return Cell(members, Relay(routes) if relayed else None)
+    return Cluster(members, Relay(routes) if relayed else None)

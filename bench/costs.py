@@ -19,13 +19,14 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from bench.cell import MEMBERS, Cell
+from bench.cell import MEMBERS, Cluster
 from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load
 from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
-from bench.tier import Proxy, cpu_shares, large_members, start_all
+from bench.tier import Proxy, cpu_shares, large_members
 from bench.znoded import Znoded
+from znoded.testing.local_cluster import LocalCluster
 
 ROLES = ("leader", "follower", "upstream", "learner", "proxy")
 #: Where clients connect.
@@ -95,7 +96,7 @@ def measure(directory: Path, options: argparse.Namespace, running: ExitStack) ->
     """The rows of the table. The processes end with `running`."""
     ports = count(options.port)
     members = large_members(directory, ports, learners=1)
-    cell = Cell(members)
+    cell = Cluster(members)
     running.callback(cell.stop)
     cell.start()
     leader, learner = cell.leader(), members[MEMBERS]
@@ -118,7 +119,7 @@ def measure(directory: Path, options: argparse.Namespace, running: ExitStack) ->
     if "worker" in places:
         yield from _worker_rows(learner, leader, options)
     learner.stop()  # to leave the cores to the proxies
-    start_all(more_proxies)
+    LocalCluster(more_proxies).start()
     meter = Meter({"upstream": upstream.pid, "follower": follower.pid}, options.seconds)
     for writes in options.writes:
         row = meter.requests("write: one more proxy at the upstream", leader, "write", writes=writes)

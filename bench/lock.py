@@ -11,7 +11,8 @@ from threading import Barrier
 from kazoo.client import KazooClient
 
 from bench.driver import DriverError, Result
-from bench.server import LOOPBACK, START_TIMEOUT_S
+from bench.server import LOOPBACK
+from znoded.testing.process import START_TIMEOUT_S
 
 
 def handovers(ports: list[int], contenders: int, seconds: float, warm_up: float) -> Result:

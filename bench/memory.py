@@ -49,9 +49,9 @@ def measure_memory(servers: Sequence[Server], znodes: int, sessions: int, say: P
 
 def idle_session_bytes(server: Server, sessions: int) -> float:
     """Growth of anonymous memory per session that does nothing but ping; a tenth as many come and go before."""
-    load(server.client_port, "sessions", connections=max(sessions // 10, 1), depth=40)
+    load(server.port, "sessions", connections=max(sessions // 10, 1), depth=40)
     before = settled_bytes(server)
-    holding = BackgroundLoad(server.client_port, "hold", connections=sessions)
+    holding = BackgroundLoad(server.port, "hold", connections=sessions)
     holding.first_line()
     after = settled_bytes(server)
     holding.end()
@@ -60,11 +60,11 @@ def idle_session_bytes(server: Server, sessions: int) -> float:
 
 def fill_and_probe(server: Server, znodes: int) -> dict[str, Any]:
     """Create the znodes, and see how long a client that reads meanwhile has to wait at most."""
-    load(server.client_port, "fill", keys=1, prefix="/probe")
-    filling = BackgroundLoad(server.client_port, "fill", keys=znodes, connections=8, depth=8, size=VALUE_BYTES)
+    load(server.port, "fill", keys=1, prefix="/probe")
+    filling = BackgroundLoad(server.port, "fill", keys=znodes, connections=8, depth=8, size=VALUE_BYTES)
     pauses = []
     while filling.running:
-        pauses.append(load(server.client_port, "get", seconds=1, **PROBE)["max_ms"])
+        pauses.append(load(server.port, "get", seconds=1, **PROBE)["max_ms"])
     created = filling.finish()
     return {"creates_per_s": created["requests_per_s"], "longest_pause_while_filling_ms": max(pauses)}
 
@@ -72,8 +72,8 @@ def fill_and_probe(server: Server, znodes: int) -> dict[str, Any]:
 def write_and_probe(server: Server, znodes: int) -> dict[str, Any]:
     """Change znodes all over the tree for a while, with checkpoints among it, and probe beside it."""
     newest = server.newest_checkpoint_ns()
-    writing = BackgroundLoad(server.client_port, "set", keys=znodes, size=VALUE_BYTES, seconds=WRITING_S, **WRITERS)
-    probe = load(server.client_port, "get", seconds=WRITING_S - 1, **PROBE)
+    writing = BackgroundLoad(server.port, "set", keys=znodes, size=VALUE_BYTES, seconds=WRITING_S, **WRITERS)
+    probe = load(server.port, "get", seconds=WRITING_S - 1, **PROBE)
     written = writing.finish()
     return {
         "writes_per_s": written["requests_per_s"],
@@ -84,7 +84,7 @@ def write_and_probe(server: Server, znodes: int) -> dict[str, Any]:
     }
 
 
-def restart_s(server: Server, end: Callable[[], None]) -> float:
+def restart_s(server: Server, end: Callable[[], object]) -> float:
     """Seconds from the start of a new process until it serves clients, behind an orderly end or a crash."""
     end()
     started = time.monotonic()

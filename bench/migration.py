@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 
-from bench.cell import MEMBERS, Cell, ZnodedMember, ZooKeeperMember
+from bench.cell import MEMBERS, Cluster, ZnodedMember, ZooKeeperMember
 from bench.driver import CACHE, BackgroundLoad, DriverError, Result, load
 from bench.fetch_zookeeper import find_jars
 from bench.server import LOOPBACK, ServerError, four_letter_word
@@ -59,7 +59,7 @@ def zxid_at(port: int) -> int:
     return int(found[1], 16)
 
 
-def follow(old: Cell, new: Cell, seconds: float) -> tuple[float, str]:
+def follow(old: Cluster, new: Cluster, seconds: float) -> tuple[float, str]:
     """Txns a second that the slowest member applied, counted until it had them all, and a line about the run."""
     first_zxid, began_s, most_behind = zxid_at(old.ports[0]), time.monotonic(), 0
     writing = BackgroundLoad(old.ports, "set", connections=CONNECTIONS, depth=DEPTH, seconds=seconds, warm_up=0)
@@ -79,7 +79,7 @@ def follow(old: Cell, new: Cell, seconds: float) -> tuple[float, str]:
     )
 
 
-def cut_over(new: Cell, member: FollowingMember, seconds: float) -> Result:
+def cut_over(new: Cluster, member: FollowingMember, seconds: float) -> Result:
     """With `force`, as the old client ports stay open here. The switch is the same: the checks come before it."""
     writing = BackgroundLoad(new.ports, "set", connections=CONNECTIONS, seconds=seconds, warm_up=0)
     time.sleep(seconds / 2)
@@ -96,7 +96,7 @@ def measure(jars: Path, directory: Path, port: int, seconds: float) -> bool:
     ports = count(port)
     servers = old_servers(jars, directory, ports)
     members = new_members(servers[0].directory / "zoo.cfg", directory, ports)
-    old, new = Cell(servers), Cell(members)
+    old, new = Cluster(servers), Cluster(members)
     with ExitStack() as running:
         running.callback(old.stop)
         running.callback(new.stop)

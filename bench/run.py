@@ -29,7 +29,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
-from bench.cell import Cell, znoded_cell, zookeeper_cell
+from bench.cell import Cluster, znoded_cell, zookeeper_cell
 from bench.driver import CACHE, DriverError, NullServer, Result, build, load
 from bench.fetch_zookeeper import fetch, find_jars
 from bench.lock import handovers
@@ -53,7 +53,7 @@ from bench.zookeeper import HEAP_MB, ZooKeeper
 from znoded.testing.certificates import make_certificates
 
 Progress = Callable[[str], None]
-Measured = Server | Cell
+Measured = Server | Cluster
 M = TypeVar("M", bound=Measured)
 
 VALUE_BYTES = 100
@@ -145,7 +145,7 @@ def make_servers(directory: Path, ports: Iterator[int], jars: Path | None, heap_
 
 def make_cells(
     directory: Path, ports: Iterator[int], jars: Path | None, heap_mb: int, relayed: bool = False
-) -> list[Cell]:
+) -> list[Cluster]:
     cells = [znoded_cell(directory / "znoded", ports, relayed)]
     if jars is not None:
         cells.append(zookeeper_cell(jars, directory / "zookeeper", ports, heap_mb, relayed))
@@ -153,7 +153,7 @@ def make_cells(
 
 
 def members_of(server: Measured) -> Sequence[Server]:
-    return server.members if isinstance(server, Cell) else [server]
+    return server.members if isinstance(server, Cluster) else [server]
 
 
 def give_tls(servers: Sequence[Measured], directory: Path, ports: Iterator[int]) -> None:
@@ -336,7 +336,7 @@ def value_bytes(options: argparse.Namespace) -> int:
 
 def run_on(workload: Workload, options: argparse.Namespace, server: Measured) -> Result:
     ports = server.ports
-    if isinstance(server, Cell):
+    if isinstance(server, Cluster):
         if server.relay:
             server.relay.delay(workload.round_trip_ms)
         if workload.at:

@@ -27,13 +27,14 @@ from pathlib import Path
 from statistics import mean
 from typing import Any
 
-from bench.cell import MEMBERS, Cell, zookeeper_cell
+from bench.cell import MEMBERS, Cluster, zookeeper_cell
 from bench.driver import CACHE, FAULTS, BackgroundSteady, DriverError, Result, load, steady
 from bench.fetch_zookeeper import find_jars
 from bench.run import machine, say
 from bench.server import Server, ServerError
 from bench.table import table
-from bench.tier import Proxy, cpu_shares, large_members, start_all
+from bench.tier import Proxy, cpu_shares, large_members
+from znoded.testing.local_cluster import LocalCluster
 
 PHASES = ("idle", "load", "events", "kill")
 ZOOKEEPER_HEAP_MB = 2_000
@@ -71,7 +72,7 @@ STANDARD = (
 )
 
 
-class Cluster:
+class Deployment:
     """The processes of one run. They end with `running`."""
 
     def __init__(self, run: Run, options: argparse.Namespace, running: ExitStack) -> None:
@@ -83,11 +84,11 @@ class Cluster:
         if run.zookeeper:
             self._cell = zookeeper_cell(options.zookeeper_jars, self._directory, self._free_ports, ZOOKEEPER_HEAP_MB)
         else:
-            self._cell = Cell(self._members)
+            self._cell = Cluster(self._members)
         running.callback(self._cell.stop)
         self._cell.start()
         self._proxies = self._start_proxies(run.proxies)
-        self._ports = [server.client_port for server in self._proxies or self._cell.members]
+        self._ports = [server.port for server in self._proxies or self._cell.members]
         load(self._ports, "fill", depth=16)
         if run.zookeeper and options.jvm_warm_up:
             steady(self._ports, reads=10_000, writes=1_000, hot_interval=0.2, seconds=options.jvm_warm_up)
@@ -96,7 +97,7 @@ class Cluster:
         proxies: list[Server] = [Proxy(self._directory, next(self._free_ports), self._members) for _ in range(number)]
         for proxy in proxies:
             self._running.callback(proxy.stop)
-        start_all(proxies)
+        LocalCluster(proxies).start()
         return proxies
 
     def idle(self) -> Result:
@@ -148,7 +149,7 @@ class Cluster:
             _kill_and_launch(self._cell.leader())
             result = driver.finish()
         for server in (*self._cell.members, *self._proxies):
-            server.wait_until_serving()
+            server.wait_until_it_serves()
         return result
 
     def _hot_key(self, **more: float) -> BackgroundSteady:
@@ -175,7 +176,7 @@ def measure(run: Run, options: argparse.Namespace) -> dict[str, Any]:
     """The run's settings, and the result of each of its phases."""
     measured: dict[str, Any] = {"title": run.title, **asdict(run)}
     with ExitStack() as running:
-        cluster = Cluster(run, options, running)
+        cluster = Deployment(run, options, running)
         for phase in run.phases:
             say(f"{run.title}: {phase}")
             measured[phase] = getattr(cluster, phase)()

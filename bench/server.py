@@ -1,21 +1,19 @@
-"""A server process on the loopback interface: start it and wait until it serves, stop it, kill it, weigh it."""
+"""A server to measure: a `znoded.testing` process with any command line, and its memory and CPU time."""
 
 from __future__ import annotations
 
 import contextlib
-import os
 import re
-import signal
 import socket
-import subprocess
 import time
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
-LOOPBACK = "127.0.0.1"
-POLL_INTERVAL_S = 0.01
-START_TIMEOUT_S = 60.0
-STOP_TIMEOUT_S = 60
+from znoded.testing.ports import HOST
+from znoded.testing.process import Process
+
+REPOSITORY = Path(__file__).resolve().parent.parent
+LOOPBACK = HOST
 LOG_LINES_SHOWN = 20
 
 
@@ -31,10 +29,10 @@ class Tls(NamedTuple):
     ca: Path
 
 
-class Server:
+class Server(Process):
     """What ZooKeeper and znoded have in common; a subclass says how its process is started.
 
-    The process's output is appended to `log_path`. What an earlier run left in `directory` is kept.
+    What an earlier run left in `directory` is kept.
     """
 
     name: str
@@ -43,94 +41,36 @@ class Server:
     #: Its clients can ask for reads that a member answers without asking the others, where it would ask them.
     knows_serializable = False
 
-    def __init__(self, directory: Path, client_port: int, environment: dict[str, str]) -> None:
-        self.directory = Path(directory).resolve()
-        self.client_port = client_port
+    def __init__(self, directory: Path, port: int, admin_port: int | None = None) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        super().__init__(directory.resolve(), port=port, admin_port=admin_port)
         self.tls: Tls | None = None
-        self.environment = {**os.environ, **environment}
-        self.log_path = self.directory / "server.log"
         #: RLIMIT_DATA of the process; 0: none.
         self.memory_limit_bytes = 0
-        self._process: subprocess.Popen[bytes] | None = None
 
     def prepare(self) -> list[str]:
         """Write the files that the process needs, and return its command."""
         raise NotImplementedError
 
-    @property
-    def pid(self) -> int:
-        if self._process is None:
-            raise ServerError(f"{self.name} is not running: call start() first")
-        return self._process.pid
+    def _command(self) -> list[str]:
+        limit = ["sh", "-c", f'ulimit -d {self.memory_limit_bytes // 1024} && exec "$@"', "sh"]
+        return [*(limit if self.memory_limit_bytes else []), *self.prepare()]
 
-    @property
-    def has_died(self) -> bool:
-        """Its process has ended without `stop` or `kill`."""
-        return self._process is not None and self._process.poll() is not None
+    def _environment(self) -> dict[str, str]:
+        return super()._environment() | {"PYTHONPATH": str(REPOSITORY)}
+
+    def serves(self) -> bool:
+        """By `srvr`, so that both products are timed to the same point."""
+        return bool(self.mode())
+
+    def _fail(self, reason: str) -> NoReturn:
+        self.kill()
+        raise ServerError(f"{self.name} {reason}, see {self.log_end()}")
 
     @property
     def ports(self) -> list[int]:
         """Where clients reach it."""
-        return [self.tls.port if self.tls else self.client_port]
-
-    def start(self) -> None:
-        """Start the process and return once it serves clients."""
-        self.launch()
-        self.wait_until_serving()
-
-    def launch(self) -> None:
-        """Start the process."""
-        self.directory.mkdir(parents=True, exist_ok=True)
-        command = self.prepare()
-        if self.memory_limit_bytes:
-            command = ["sh", "-c", f'ulimit -d {self.memory_limit_bytes // 1024} && exec "$@"', "sh", *command]
-        with self.log_path.open("ab") as log:
-            self._process = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=self.environment,
-                cwd=self.directory,
-                start_new_session=True,
-            )
-
-    def wait_until_serving(self) -> None:
-        """Return once `srvr` names the server's mode, that is, once it serves clients; else kill it."""
-        try:
-            self._wait_until_serving()
-        except BaseException:
-            self.kill()
-            raise
-
-    def _wait_until_serving(self) -> None:
-        assert self._process is not None
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while b"Mode: " not in four_letter_word(self.client_port, b"srvr"):
-            if self._process.poll() is not None:
-                raise ServerError(f"{self.name} exited with {self._process.returncode}, see {self.log_end()}")
-            if time.monotonic() > deadline:
-                raise ServerError(f"{self.name} does not serve after {START_TIMEOUT_S} s, see {self.log_end()}")
-            time.sleep(POLL_INTERVAL_S)
-
-    def stop(self) -> None:
-        """End the process in an orderly way."""
-        self._end(signal.SIGTERM)
-
-    def kill(self) -> None:
-        """End the process as a crash would (SIGKILL)."""
-        self._end(signal.SIGKILL)
-
-    def _end(self, how: signal.Signals) -> None:
-        if self._process is None:
-            return
-        self._process.send_signal(how)
-        try:
-            self._process.wait(timeout=STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            self._process.kill()
-            self._process.wait()
-        self._process = None
+        return [self.tls.port if self.tls else self.port]
 
     def anonymous_bytes(self) -> int:
         """The process's anonymous resident memory (RssAnon of proc(5)): what it holds beyond its files."""
@@ -154,7 +94,7 @@ class Server:
 
     def log_end(self) -> str:
         """The name of its log, and the last lines."""
-        lines = self.log_path.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
+        lines = self.log().splitlines()[-LOG_LINES_SHOWN:]
         return "\n".join([f"{self.log_path}:", *lines])
 
 

@@ -40,7 +40,7 @@ def measure(znodes: int, options: argparse.Namespace) -> Iterator[Start]:
         server = Znoded(Path(scratch), options.port, options.port + 1)
         try:
             server.start()
-            load(server.client_port, "fill", keys=znodes, connections=8, depth=64, size=options.size)
+            load(server.port, "fill", keys=znodes, connections=8, depth=64, size=options.size)
             for end in server.kill, server.stop:
                 seconds = restart_s(server, end)
                 yield Start(seconds, cpu_seconds(server.pid), server.memory_bytes("VmHWM"), server.anonymous_bytes())

@@ -37,10 +37,10 @@ class StreamServer(Znoded):
 
     def __init__(self, directory: Path, ports: tuple[int, int, int]) -> None:
         super().__init__(directory, *ports[:2])
-        self.api_port = ports[2]
+        self.streams_port = ports[2]
 
     def configuration(self) -> str:
-        return super().configuration() + CONFIGURATION.format(port=self.api_port, loopback=LOOPBACK)
+        return super().configuration() + CONFIGURATION.format(port=self.streams_port, loopback=LOOPBACK)
 
 
 class Streams:

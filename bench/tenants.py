@@ -18,7 +18,7 @@ from typing import Any
 
 from kazoo.client import KazooClient
 
-from bench.cell import MEMBERS, Cell, ZnodedMember
+from bench.cell import MEMBERS, Cluster, ZnodedMember
 from bench.driver import load
 from bench.server import LOOPBACK
 from znoded.jute.frames import FrameSplitter, frame
@@ -53,7 +53,7 @@ def running_cell(first_port: int) -> Iterator[tuple[list[int], Any]]:
     ports = count(first_port)
     clients, peers, admins = ([next(ports) for _ in range(MEMBERS)] for _ in range(3))
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-        cell = Cell([Member(Path(directory, str(n)), n, clients, peers, admin) for n, admin in enumerate(admins, 1)])
+        cell = Cluster([Member(Path(directory, str(n)), n, clients, peers, admin) for n, admin in enumerate(admins, 1)])
         stack.callback(cell.stop)
         cell.start()
         root = KazooClient(f"{LOOPBACK}:{clients[0]}", auth_data=[("digest", SUPERUSER)])

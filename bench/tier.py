@@ -1,4 +1,4 @@
-"""Cells for very many sessions, and proxies in front of them."""
+"""Clusters for very many sessions, and proxies in front of them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bench.cell import MEMBERS, ZnodedMember
 from bench.server import LOOPBACK, Server, cpu_seconds
-from bench.znoded import REPOSITORY, twistd
+from bench.znoded import twistd
 
 #: Only the open file limit bounds the connections. Proxies inherit the limit on sessions.
 MEMBER_LIMITS = "connections = 0\nsessions = 10000000\n"
@@ -26,15 +26,14 @@ class Proxy(Server):
     name = "proxy"
 
     def __init__(self, directory: Path, client_port: int, upstream: Sequence[ZnodedMember]) -> None:
-        super().__init__(directory / f"proxy-{client_port}", client_port, {"PYTHONPATH": str(REPOSITORY)})
+        super().__init__(directory / f"proxy-{client_port}", client_port)
         self._upstream = ",".join(member.peer_address for member in upstream)
 
     def prepare(self) -> list[str]:
-        config_path = self.directory / "proxy.toml"
-        config_path.write_text(PROXY_CONFIGURATION)
+        self._config_path.write_text(PROXY_CONFIGURATION)
         return [
-            twistd(), "--nodaemon", "--pidfile=", "znoded-proxy", f"--config={config_path}", "--admin=",
-            f"--upstream={self._upstream}", f"--client=tcp:{self.client_port}:interface={LOOPBACK}",
+            twistd(), "--nodaemon", "--pidfile=", "znoded-proxy", f"--config={self._config_path}", "--admin=",
+            f"--upstream={self._upstream}", f"--client=tcp:{self.port}:interface={LOOPBACK}",
         ]  # fmt: skip
 
 
@@ -48,14 +47,6 @@ def large_members(directory: Path, ports: Iterator[int], learners: int = 0) -> l
     for member in members:
         member.limits = MEMBER_LIMITS
     return members
-
-
-def start_all(servers: Sequence[Server]) -> None:
-    """Start them side by side, and return once all serve."""
-    for server in servers:
-        server.launch()
-    for server in servers:
-        server.wait_until_serving()
 
 
 def cpu_shares(pids: Sequence[int], seconds: float) -> list[float]:

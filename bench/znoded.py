@@ -5,14 +5,11 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-import time
-import urllib.request
-from contextlib import suppress
+from http import HTTPStatus
 from pathlib import Path
 
-from bench.server import LOOPBACK, POLL_INTERVAL_S, START_TIMEOUT_S, Server, ServerError
+from bench.server import LOOPBACK, Server, ServerError
 
-REPOSITORY = Path(__file__).resolve().parent.parent
 CONFIGURATION = """\
 data_dir = {data_dir}
 [client]
@@ -38,33 +35,25 @@ class Znoded(Server):
     knows_serializable = True
 
     def __init__(self, directory: Path, client_port: int, admin_port: int) -> None:
-        super().__init__(directory, client_port, {"PYTHONPATH": str(REPOSITORY)})
-        self.admin_port = admin_port
-        self.data_dir = self.directory / "data"
+        super().__init__(directory, client_port, admin_port)
         #: More lines for the table `[limits]`; other tables may follow them.
         self.limits = ""
         #: More options for the command line.
         self.arguments: list[str] = []
 
     def prepare(self) -> list[str]:
-        config_path = self.directory / "znoded.toml"
-        config_path.write_text(self.configuration())
-        return [twistd(), "--nodaemon", "--pidfile=", "znoded", "--config", str(config_path), *self.arguments]
+        self._config_path.write_text(self.configuration())
+        return [twistd(), "--nodaemon", "--pidfile=", "znoded", "--config", str(self._config_path), *self.arguments]
 
     def wait_until_ready(self) -> None:
         """Return once `/readyz` passes. Unlike `srvr`, that waits for its workers."""
-        url, deadline = f"http://{LOOPBACK}:{self.admin_port}/readyz", time.monotonic() + START_TIMEOUT_S
-        while time.monotonic() < deadline:
-            with suppress(OSError), urllib.request.urlopen(url, timeout=2):
-                return
-            time.sleep(POLL_INTERVAL_S)
-        raise ServerError(f"{self.name} is not ready after {START_TIMEOUT_S} s, see {self.log_end()}")
+        self.wait_until(lambda: self.probe("/readyz") == HTTPStatus.OK)
 
     def configuration(self) -> str:
         """The text of its configuration file."""
         text = CONFIGURATION.format(
             data_dir=quoted(self.data_dir),
-            client_port=self.client_port,
+            client_port=self.port,
             admin_port=self.admin_port,
             loopback=LOOPBACK,
             limits=self.limits,

@@ -59,9 +59,8 @@ class ZooKeeper(Server):
     checkpoint_pattern = "data/version-2/snapshot.*"
 
     def __init__(self, jars: Path, directory: Path, client_port: int, heap_mb: int = HEAP_MB) -> None:
-        super().__init__(directory, client_port, {})
+        super().__init__(directory, client_port)
         self.jars = Path(jars).resolve()
-        self.data_dir = self.directory / "data"
         self._heap_mb = heap_mb
 
     def prepare(self) -> list[str]:
@@ -80,7 +79,7 @@ class ZooKeeper(Server):
 
     def configuration(self) -> str:
         """The text of its configuration file."""
-        text = CONFIGURATION.format(data_dir=self.data_dir, port=self.client_port, loopback=LOOPBACK)
+        text = CONFIGURATION.format(data_dir=self.data_dir, port=self.port, loopback=LOOPBACK)
         if self.tls:
             text += TLS_CONFIGURATION.format(port=self.tls.port, loopback=LOOPBACK)
             text += TLS_STORES.format(prefix="ssl", tls=self.tls)

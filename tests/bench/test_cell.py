@@ -20,10 +20,7 @@ FIRST_PORT = 25_900
 
 def test_members_of_a_znoded_cell_know_each_other(tmp_path: Path) -> None:
     cell = znoded_cell(tmp_path, count(FIRST_PORT))
-    configs = []
-    for member in cell.members:
-        member.directory.mkdir()
-        configs.append(load_toml(member.prepare()[-1]))
+    configs = [load_toml(member.prepare()[-1]) for member in cell.members]
     assert [config.member for config in configs] == [1, 2, 3]
     assert {len(config.cell.members) for config in configs} == {3}
     for config, port in zip(configs, cell.ports, strict=True):
@@ -41,7 +38,6 @@ def test_servers_of_an_ensemble_know_each_other(tmp_path: Path, monkeypatch: pyt
     cell = zookeeper_cell(tmp_path, tmp_path, count(FIRST_PORT))
     lines = set()
     for number, member in enumerate(cell.members, 1):
-        member.directory.mkdir()
         text = Path(member.prepare()[-1]).read_text()
         assert f"clientPort={cell.ports[number - 1]}\n" in text
         assert (member.directory / "data" / "myid").read_text() == f"{number}\n"

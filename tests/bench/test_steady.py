@@ -35,8 +35,8 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         patch.setattr(driver, "CACHE", tmp_path_factory.mktemp("programs"))
         server.start()
         try:
-            load(server.client_port, "fill", keys=20, connections=1)
-            yield server.client_port
+            load(server.port, "fill", keys=20, connections=1)
+            yield server.port
         finally:
             server.stop()
 

@@ -20,7 +20,7 @@ BRIEFLY = {"connections": 3, "seconds": 0.1, "warm_up": 0}
 def port(tmp_path_factory):
     server = Znoded(tmp_path_factory.mktemp("znoded"), free_port(), free_port())
     server.start()
-    yield server.client_port
+    yield server.port
     server.stop()
 
 

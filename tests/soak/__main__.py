@@ -19,7 +19,7 @@ from contextlib import ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
 
-from bench.cell import Cell
+from bench.cell import Cluster
 from bench.driver import CACHE
 from bench.server import ServerError, four_letter_word
 from bench.tier import Proxy, large_members
@@ -57,7 +57,7 @@ class Soak:
         began_s = time.monotonic()
         while (now_s := time.monotonic() - began_s) < self._seconds:
             time.sleep(SAMPLE_S)
-            if dead := [name for name, server in self._servers.items() if server.has_died]:
+            if dead := [name for name, server in self._servers.items() if server.launched and not server.running]:
                 yield from (f"{name} died after {now_s:.0f} s, see {self._servers[name].log_end()}" for name in dead)
                 return
             self._sample(now_s / self._seconds)
@@ -106,7 +106,7 @@ class Soak:
 
 def zxid_of(server):
     """0 if it does not serve."""
-    found = re.search(rb"Zxid: (0x\w+)", four_letter_word(server.client_port, b"srvr"))
+    found = re.search(rb"Zxid: (0x\w+)", four_letter_word(server.port, b"srvr"))
     return int(found[1], 16) if found else 0
 
 
@@ -114,7 +114,7 @@ def start(directory, options, running):
     """The servers by their roles at the start."""
     ports = count(options.port)
     members = large_members(directory, ports)
-    proxy, cell = Proxy(directory, next(ports), members), Cell(members)
+    proxy, cell = Proxy(directory, next(ports), members), Cluster(members)
     for member in members:
         member.limits += HISTORY
     for server in *members, proxy:
@@ -133,7 +133,7 @@ def soak(directory, options):
     seconds = options.minutes * 60
     with ExitStack() as running:
         servers = start(directory, options, running)
-        ports = {name: server.client_port for name, server in servers.items() if name != "absent"}
+        ports = {name: server.port for name, server in servers.items() if name != "absent"}
         load.fill(ports["leader"])
         bystanders = {name: running.enter_context(closing(Bystander(port))) for name, port in ports.items()}
         began_s = time.monotonic()
