@@ -14,6 +14,7 @@ import pytest
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from tests.support.words import word
 from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
 from znoded.testing.process import START_TIMEOUT_S
 
@@ -23,12 +24,6 @@ pytestmark = pytest.mark.slow
 def scrape(port: int) -> dict[str, float]:
     with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=START_TIMEOUT_S) as answer:
         return {name: float(value) for name, value in re.findall(r"^([^#].*) (\S+)$", answer.read().decode(), re.M)}
-
-
-def word(member: ServerProcess, text: bytes) -> bytes:
-    with socket.create_connection(("127.0.0.1", member.port), timeout=START_TIMEOUT_S) as connection:
-        connection.sendall(text)
-        return b"".join(iter(lambda: connection.recv(4096), b""))
 
 
 def test_leaked_connections_neither_pile_up_nor_keep_a_scrape_out(start_server: Callable[..., ServerProcess]) -> None:
@@ -49,7 +44,7 @@ def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) ->
     cell = CellProcesses(tmp_path, lambda _number: "")
     try:
         cell[0].launch()
-        wait_until(lambda: word(cell[0], b"ruok") == b"imok", ignoring=OSError)
+        wait_until(lambda: word(cell[0].port, "ruok") == "imok", ignoring=OSError)
         assert (cell[0].mode(), scrape(cell[0].admin_port)["znoded_serving"]) == ("", 0)
         cell.start()
         leader = cell.leader()
@@ -61,7 +56,7 @@ def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) ->
         leader.kill()
         wait_until(lambda: scrape(first.admin_port)["znoded_leader_changes_total"] > changes, ignoring=OSError)
         second.kill()
-        wait_until(lambda: word(first, b"isro") == b"ro", ignoring=OSError)
+        wait_until(lambda: word(first.port, "isro") == "ro", ignoring=OSError)
         found = scrape(first.admin_port)
         assert (first.mode(), found["znoded_serving"]) == ("", 0)
         assert found["znoded_election_duration_seconds_count"] >= 2

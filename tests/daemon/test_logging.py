@@ -12,11 +12,12 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, capturedLogs, formatEvent
 
 from tests.member.follower import FollowingReplica
-from tests.process.twistd import FOREGROUND, client, command, loopback, running, word
+from tests.process.twistd import FOREGROUND, client, command, loopback, running
 from tests.server.harness import House
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
+from tests.support.words import word
 from znoded.metrics.histogram import Histogram
 from znoded.process.json_log import json_line
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in

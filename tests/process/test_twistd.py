@@ -16,9 +16,10 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
 from tests.net.sockets import needs_ipv6
-from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback, running, word
+from tests.process.twistd import ENVIRONMENT, FOREGROUND, TIMEOUT_S, client, command, loopback, running
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
+from tests.support.words import word
 from znoded.jute.frames import frame
 from znoded.testing.certificates import make_certificates
 

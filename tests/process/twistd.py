@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -39,12 +38,6 @@ def running(argv: Sequence[str], folder: Path, output: Path, **options: Any) -> 
             process.kill()
             print(output.read_text())
     assert "Traceback" not in output.read_text()
-
-
-def word(port: int, text: str, host: str = "127.0.0.1") -> str:
-    with socket.create_connection((host, port), TIMEOUT_S) as connection:
-        connection.sendall(text.encode())
-        return b"".join(iter(lambda: connection.recv(4096), b"")).decode()
 
 
 @contextmanager

@@ -16,11 +16,11 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.cli.running import Znoded, connected
-from tests.proxy.words import word
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_for_value
+from tests.support.words import word
 from tests.tenants.harness import identity
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
@@ -74,13 +74,13 @@ def test_every_member_lists_all_proxies_and_a_proxy_those_below_it(tier):
 
 def test_the_words_call_it_an_observer_and_only_mntr_and_conf_add_lines(tier):
     follower = next(member for member in tier.cell if member.mode() == "follower")
-    assert re.sub(":.*", "", word(tier.edge, "srvr")) == re.sub(":.*", "", word(follower, "srvr"))
+    assert re.sub(":.*", "", word(tier.edge.port, "srvr")) == re.sub(":.*", "", word(follower.port, "srvr"))
     assert tier.edge.mode() == "observer"
-    values = dict(line.split("\t") for line in word(tier.edge, "mntr").splitlines())
+    values = dict(line.split("\t") for line in word(tier.edge.port, "mntr").splitlines())
     assert (values["zk_server_state"], values["zk_proxy_name"]) == ("observer", NAME)
-    assert {"proxy=true", "serverId=-1", "dataDir="} <= set(word(tier.edge, "conf").splitlines())
+    assert {"proxy=true", "serverId=-1", "dataDir="} <= set(word(tier.edge.port, "conf").splitlines())
     for each in ("cons", "crst", "dirs", "dump", "envi", "isro", "srst", "stat", "wchc", "wchp", "wchs"):
-        assert word(tier.edge, each) not in ("", f"{NOT_SERVING}\n"), each
+        assert word(tier.edge.port, each) not in ("", f"{NOT_SERVING}\n"), each
 
 
 def test_every_admin_command_answers_and_a_members_pages_say_where_to_ask(tier):
@@ -132,7 +132,7 @@ def test_every_server_has_what_zabbix_reads(tier):
             listing = json.loads(ask(server, "/commands/connections")[1])
         assert (listing["connections"][0].keys() >= ZABBIX_CONNECTION_KEYS, listing["secure_connections"]) == (True, [])
         assert keys <= monitor(server).keys()
-        assert keys <= set(re.findall(r"^zk_(\w+)", word(server, "mntr"), re.M))
+        assert keys <= set(re.findall(r"^zk_(\w+)", word(server.port, "mntr"), re.M))
     wait_for_value(lambda: monitor(leader)["diff_count"], lambda count: count >= 2)
     edge = monitor(tier.edge)
     assert (edge["snap_count"], edge["commit_count"] > 0, edge["cnt_election_time"] > 0) == (1, True, True)

@@ -16,11 +16,11 @@ from types import SimpleNamespace
 import pytest
 
 from tests.cli.running import MAIN, Znoded, connected
-from tests.proxy.words import word
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_for_value, wait_until
+from tests.support.words import word
 from znoded.cli.cluster.top import NO_OPERATOR, PATH_HIDDEN
 
 pytestmark = pytest.mark.slow
@@ -102,7 +102,7 @@ def test_the_reads_of_a_worker_are_in_its_parents_metrics(tier):
     for client in tier.clients[3:]:
         client.sync("/")
         client.get("/counted")
-    wait_until(lambda: "zk_cnt_counted_read_per_namespace\t2\n" in word(tier.proxy, "mntr"))
+    wait_until(lambda: "zk_cnt_counted_read_per_namespace\t2\n" in word(tier.proxy.port, "mntr"))
 
 
 def test_the_live_view_survives_a_resize_and_the_loss_of_members_and_restores_the_terminal(tier):
