@@ -2,9 +2,9 @@
 
 The mover and the admin routes are the product's own. The other cluster is one member in memory, without faults.
 
-T7  the tenant is never writable in both clusters, and leaves only when no ephemeral of it is left
-T8  it arrives with all the values that it had
-T9  its zxids grow from one cluster to the other, and back
+- one writable cluster: the tenant is never writable in both clusters, and leaves only when no ephemeral of it is left
+- move keeps the data: it arrives with all the values that it had
+- zxids grow across a move: its zxids grow from one cluster to the other, and back
 """
 
 from __future__ import annotations
@@ -227,11 +227,23 @@ class Moves:
 
     def _arrived_there(self) -> None:
         nodes, other = self._rules.nodes, self._other
-        require(Access.of(nodes).phase == "released", "T7", "the tenant is writable in both clusters")
+        require(Access.of(nodes).phase == "released", "one writable cluster", "the tenant is writable in both clusters")
         locks = [path for path, node in nodes.items() if is_within(path, TOP) and owner_of(node)]
-        require(not locks, "T7", f"the tenant is writable in the other cluster, and {locks} are still held here")
-        require(values_of(other.tree.nodes) == self._values, "T8", "the tenant arrives there with other values")
-        require(other.tree.zxid > self._writable_zxid, "T9", f"the other cluster is at zxid {other.tree.zxid}")
+        require(
+            not locks,
+            "one writable cluster",
+            f"the tenant is writable in the other cluster, and {locks} are still held here",
+        )
+        require(
+            values_of(other.tree.nodes) == self._values,
+            "move keeps the data",
+            "the tenant arrives there with other values",
+        )
+        require(
+            other.tree.zxid > self._writable_zxid,
+            "zxids grow across a move",
+            f"the other cluster is at zxid {other.tree.zxid}",
+        )
         other.done("txn", {"then": [{"op": "put", "key": TOP.decode(), "value": b64(b"")}]}, user=SUPER)
         self._values, self._writable_zxid, self._is_there = values_of(other.tree.nodes), other.tree.zxid, True
         self._simulation.reached["tenant left"] += 1
@@ -257,8 +269,14 @@ class Moves:
             return
         self._simulation.reached["move aborted"] += step.op == commands.THAW and not step.result[3]
         if self._is_there:
-            require(self._other.placement.has_left, "T7", "the tenant is writable in both clusters")
-            require(values_of(tree.nodes) == self._values, "T8", "the tenant comes back with other values")
-            require(tree.zxid > self._writable_zxid, "T9", f"the tenant comes back at zxid {tree.zxid}")
+            require(self._other.placement.has_left, "one writable cluster", "the tenant is writable in both clusters")
+            require(
+                values_of(tree.nodes) == self._values, "move keeps the data", "the tenant comes back with other values"
+            )
+            require(
+                tree.zxid > self._writable_zxid,
+                "zxids grow across a move",
+                f"the tenant comes back at zxid {tree.zxid}",
+            )
             self._simulation.reached["tenant came back"] += 1
         self._values, self._writable_zxid, self._is_there = values_of(tree.nodes), tree.zxid, False
