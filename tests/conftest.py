@@ -71,8 +71,8 @@ def pytest_collection_finish() -> None:
 
 def pytest_runtest_logfinish() -> None:
     """In-process clusters hold raw descriptors, which no garbage collection closes."""
-    if cells := sys.modules.get("tests.zab_raft.replica.cell"):
-        cells.close_members()
+    if harness := sys.modules.get("tests.zab_raft.replica.harness"):
+        harness.close_members()
 
 
 @pytest.fixture

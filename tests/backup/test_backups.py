@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from twisted.internet.defer import execute
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from znoded.backup import backups as module
 from znoded.backup.backups import Backups, NoRoomForBackup
 from znoded.tree.tree import Tree

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.tree.tables import state
-from tests.zab_raft.replica import cell as cells
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica import harness as cells
+from tests.zab_raft.replica.harness import Cell
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.damage import flip_byte, flip_text
-from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.changes import change
 from tests.zab_raft.replica.faults import newest_segment, refusal, waits_to_rejoin
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command, member
 from tests.zab_raft.replica.recovery.quorum_loss import lose_majority, recover, survivor
 from znoded.feature_level import Level

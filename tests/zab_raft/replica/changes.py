@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import change_command, member, original
 from znoded.feature_level import Level
 from znoded.zab_raft.membership.members import Membership

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.zab_raft.damage import flip_text
-from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.harness import Cell, TestMember
 from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.replica.recovery.repair import note_failure
 from znoded.zab_raft.storage.directory import DataDirectory

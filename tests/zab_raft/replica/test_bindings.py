@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.changes import change, voters, with_learner
 from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, wipe
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.startup.seeds import Backups, seeded, stop_waiting
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from znoded.zab_raft.peers.wire import FrameKind, decode_frame, encode_frame
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.hand_over import hand_over
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import CellJournal, command
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot
 from znoded.zab_raft.peers.wire import Forward, FrameKind

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.faults import lag_behind_the_log
+from tests.zab_raft.replica.harness import Cell
 
 
 @pytest.fixture

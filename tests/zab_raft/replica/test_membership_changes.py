@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.changes import change, voters
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import MADE, change_command, original
 
 

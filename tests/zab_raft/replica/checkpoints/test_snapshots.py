@@ -11,8 +11,8 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.faults import lag_behind_the_log
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.replica.loop.log_writer import Retention

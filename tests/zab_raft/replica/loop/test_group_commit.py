@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import change_command, command
 from znoded.zab_raft.core.messages import AppendRequest
 from znoded.zab_raft.replica.loop import group_commit as gathering

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from znoded.zab_raft.core.messages import AppendRequest
 from znoded.zab_raft.replica.loop import commit_notices
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import command
 from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals
 

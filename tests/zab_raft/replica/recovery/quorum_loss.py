@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery

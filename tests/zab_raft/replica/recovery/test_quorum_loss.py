@@ -10,7 +10,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.crash.recording import Disk, Operation, RecordingFiles, note_commits, renumbered
-from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
 from tests.zab_raft.replica.recovery.quorum_loss import BY, lose_majority, recover, survivor
 from znoded.zab_raft.core.configuration import Configuration

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.zab_raft.damage import flip_byte, flip_stored_value
-from tests.zab_raft.replica.cell import Cell, TestMember
 from tests.zab_raft.replica.faults import flip_in_checkpoint, newest_segment, refusal, waits_to_rejoin
+from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
 from znoded.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail

@@ -8,9 +8,9 @@ import pytest
 from twisted.internet.defer import fail, succeed
 
 from tests.zab_raft.damage import flip_byte
-from tests.zab_raft.replica.cell import Cell
 from tests.zab_raft.replica.changes import voters, with_learner
 from tests.zab_raft.replica.faults import exclude, wipe
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.zab_raft.replica.cell import Cell, TestMember
+from tests.zab_raft.replica.harness import Cell, TestMember
 
 
 class Backups:

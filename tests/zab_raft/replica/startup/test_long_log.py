@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 
 from tests.zab_raft.damage import flip_byte
-from tests.zab_raft.replica import cell as cell_module
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica import harness as cell_module
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import change_command
 from tests.zab_raft.storage.logs import ALONE, begin, entries, ready, write
 from znoded.zab_raft.core.log import RaftLog

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.replica.cell import Cell
+from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import CellJournal
 from tests.zab_raft.replica.startup.seeds import Backups, end, seeded, stop_waiting
 from znoded.zab_raft.membership.members import Membership
