@@ -47,11 +47,11 @@ MUTANTS = [
     ),
     Mutant(
         "directory-is-not-synced-for-a-replaced-file",
-        "files.py",
-        "        self.sync_directory(os.path.dirname(path))\n",
+        "../../atomic_file.py",
+        "    files.sync_directory(os.path.dirname(path))\n",
         "",
     ),
-    Mutant("directory-sync-does-nothing", "files.py", "                fsync(descriptor)", "                pass"),
+    Mutant("directory-sync-does-nothing", "files.py", "fsync_directory(path)", "pass"),
     Mutant("file-sync-does-nothing", "files.py", 'if _if_supported(os, "fdatasync", descriptor) is None:', "if False:"),
     Mutant("synced-write-is-not-synced", "files.py", "offset, flag)", "offset)"),
     Mutant(

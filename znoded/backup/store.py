@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from shutil import copyfileobj
 from typing import BinaryIO, NamedTuple, Protocol
 
-from znoded.platforms import fsync
-from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, Files
+from znoded.atomic_file import atomic_file
+from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE
 
 _TIME = "%Y%m%dT%H%M%SZ"
 _NAME = re.compile(r"znoded-([0-9]{8}T[0-9]{6}Z)-([0-9a-f]{8})-([0-9a-f]{1,16})\.backup(\.age)?")
@@ -92,16 +92,8 @@ class DirectoryStore:
 
     def put(self, name: str, content: BinaryIO) -> None:
         os.makedirs(self._path, DIRECTORY_MODE, exist_ok=True)
-        partial = self.place_of(name + _PARTIAL)
-        try:
-            with open(partial, "wb", opener=lambda path, flags: os.open(path, flags, FILE_MODE)) as file:
-                copyfileobj(content, file)
-                file.flush()
-                fsync(file.fileno())
-            os.replace(partial, self.place_of(name))
-        finally:
-            self.delete(name + _PARTIAL)
-        Files().sync_directory(self._path)
+        with atomic_file(self.place_of(name), FILE_MODE, temporary=self.place_of(name + _PARTIAL)) as file:
+            copyfileobj(content, file)
 
     def open(self, name: str) -> tuple[Source, int]:
         path = self.place_of(name)

@@ -10,13 +10,11 @@ import errno
 import os
 import re
 import stat
-import tempfile
-from contextlib import suppress
 
 import javaproperties
 
+from znoded.atomic_file import atomic_file
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
-from znoded.platforms import fsync
 
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")
@@ -94,14 +92,6 @@ def _replace(path: str, text: str, like: str, encoding: str = "latin-1") -> None
     """Replace a file atomically. It gets the permissions of the file `like`."""
     path = os.path.realpath(path)
     _check_writable(path)
-    descriptor, temporary = tempfile.mkstemp(dir=os.path.dirname(path), prefix=".znoded-")
-    try:
-        with open(descriptor, "w", encoding=encoding, errors="surrogateescape", newline="") as file:
-            os.fchmod(descriptor, stat.S_IMODE(os.stat(like).st_mode))
-            file.write(text)
-            file.flush()
-            fsync(descriptor)
-        os.replace(temporary, path)
-    finally:
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)
+    with atomic_file(path) as file:
+        os.fchmod(file.fileno(), stat.S_IMODE(os.stat(like).st_mode))
+        file.write(text.encode(encoding, "surrogateescape"))

@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 
+from znoded.atomic_file import atomic_file
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.znoded_data import is_znoded_directory
@@ -86,12 +87,8 @@ def _create(path: str, text: str, undo: ExitStack) -> None:
     if os.path.lexists(path):
         raise FileExistsError(path)
     os.makedirs(os.path.dirname(path), exist_ok=True)
-    temporary = os.path.join(os.path.dirname(path), f".znoded-{os.urandom(8).hex()}")
-    with open(temporary, "x", encoding="utf-8", errors="surrogateescape") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    os.rename(temporary, path)
+    with atomic_file(path, 0o666) as file:
+        file.write(text.encode(errors="surrogateescape"))
     undo.callback(os.unlink, path)
 
 

@@ -7,12 +7,11 @@ import hashlib
 import json
 import os
 import sys
-import tempfile
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 
-from znoded.platforms import IS_POSIX, fsync
+from znoded.atomic_file import atomic_file
+from znoded.platforms import IS_POSIX
 from znoded.recipes.subtree import MAX_BYTES
 
 FORMAT = 1
@@ -24,22 +23,8 @@ def save(file: Path, path: str, znodes: Mapping[str, bytes]) -> None:
     encoded = {name: base64.b64encode(data).decode() for name, data in znodes.items()}
     content = {"format": FORMAT, "path": path, "znodes": encoded, "sha256": _checksum(encoded)}
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
-    descriptor, temporary = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
-    try:
-        with open(descriptor, "w") as stream:
-            json.dump(content, stream)
-            stream.flush()
-            fsync(descriptor)
-        os.replace(temporary, file)
-    finally:
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)
-    if IS_POSIX:  # Windows opens no directory
-        directory = os.open(file.parent, os.O_RDONLY)
-        try:
-            fsync(directory)
-        finally:
-            os.close(directory)
+    with atomic_file(file) as stream:
+        stream.write(json.dumps(content).encode())
 
 
 def load(file: Path, path: str) -> dict[str, bytes]:

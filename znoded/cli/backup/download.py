@@ -5,21 +5,20 @@ from __future__ import annotations
 import http.client
 import os
 import sys
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import BinaryIO
 
 import click
 
+from znoded.atomic_file import atomic_file
 from znoded.backup.extras import S3
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.platforms import IS_POSIX, fsync, require_posix
+from znoded.platforms import require_posix
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
-from znoded.zab_raft.storage.files import Files
 
 #: The member stores and verifies its whole checkpoint before the first byte.
 SILENCE_S = 600.0
@@ -98,16 +97,5 @@ def _output(path: str) -> Iterator[BinaryIO]:
         with open(path, "wb") as device:
             yield device
     else:
-        folder, name = os.path.split(os.path.realpath(path))
-        descriptor, temporary = tempfile.mkstemp(".partial", f".{name[:40]}.", folder)
-        try:
-            with open(descriptor, "wb") as file:
-                yield file
-                file.flush()
-                fsync(descriptor)
-            os.replace(temporary, os.path.join(folder, name))
-        finally:
-            with suppress(FileNotFoundError):
-                os.unlink(temporary)
-        if IS_POSIX:  # Windows cannot open a directory
-            Files().sync_directory(folder)
+        with atomic_file(os.path.realpath(path)) as file:
+            yield file

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import sys
-import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TextIO
 
 import click
 from kazoo.exceptions import NoAuthError
 
+from znoded.atomic_file import atomic_file
 from znoded.cli.connection.zk_client import RequestFailed, path_argument
 from znoded.cli.output import json_option, printable, value_fields, warn
 from znoded.cli.progress import count_progress
@@ -20,7 +21,6 @@ from znoded.cli.znodes.acl_text import entry_text, lacks_hash
 from znoded.cli.znodes.dump_format import FORMAT, VERSION
 from znoded.cli.znodes.tree_reader import TreeReader, Walk, Znode, reader_options
 from znoded.jute.stat import Stat
-from znoded.platforms import fsync
 from znoded.tree.znode import created_count
 
 
@@ -86,16 +86,7 @@ def _opened(output: str) -> Iterator[TextIO]:
             with open(output, "w") as file:
                 yield file
             return
-        target = os.path.realpath(output)
-        descriptor, partial = tempfile.mkstemp(dir=os.path.dirname(target), prefix=".znoded-dump-")
-        try:
-            with open(descriptor, "w") as file:
-                yield file
-                file.flush()
-                fsync(descriptor)
-            os.replace(partial, target)
-        finally:
-            with suppress(FileNotFoundError):
-                os.unlink(partial)
+        with atomic_file(os.path.realpath(output)) as binary, io.TextIOWrapper(binary) as file:
+            yield file
     except OSError as error:
         raise click.ClickException(f"cannot write {output}: {error.strerror}") from error

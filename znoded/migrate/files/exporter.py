@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+from znoded.atomic_file import atomic_file
 from znoded.migrate.errors import MigrationError, shown
 from znoded.migrate.files.data_dir import FOLDER
-from znoded.platforms import fsync
 from znoded.tree.create import CONTAINER
 from znoded.tree.lock_delay import ROOT as LOCK_DELAY
 from znoded.tree.sessions import Session, split_id, zookeeper_password
@@ -55,17 +55,14 @@ def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:
     """Write a snapshot's chunks as `version-2/snapshot.<zxid>`, durably, and whole or not at all. Returns its path."""
     check_target(out_dir)
     folder, files = Path(out_dir, FOLDER), Files()
-    path, unfinished = folder / f"snapshot.{zxid:x}", folder / "unfinished.tmp"
+    path = folder / f"snapshot.{zxid:x}"
     with ExitStack() as on_error:
         on_error.callback(shutil.rmtree, folder if os.path.isdir(out_dir) else out_dir, ignore_errors=True)
         os.makedirs(out_dir, mode=0o700, exist_ok=True)
         folder.mkdir(mode=0o700)
-        with unfinished.open("wb") as file:
+        with atomic_file(path, 0o666) as file:
             file.writelines(snapshot)
-            file.flush()
-            fsync(file.fileno())
-        unfinished.rename(path)
-        for directory in (folder, folder.parent, folder.absolute().parent.parent):
+        for directory in (folder.parent, folder.absolute().parent.parent):
             files.sync_directory(str(directory))
         on_error.pop_all()
     return path

@@ -6,7 +6,6 @@ import fcntl
 import json
 import os
 import shutil
-import tempfile
 import time
 from collections.abc import Mapping
 from dataclasses import asdict
@@ -14,6 +13,7 @@ from enum import Enum
 from pathlib import Path
 from typing import BinaryIO
 
+from znoded.atomic_file import atomic_file
 from znoded.config.toml_writing import to_toml
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.plan import Edit, Plan, ensemble_files, member_config
@@ -129,19 +129,11 @@ class WorkDir:
 
 def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None, mode: int = 0o600) -> None:
     """Atomically and durably, by default for its owner's eyes only: it may have passwords."""
-    descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=".znoded-")
-    try:
-        with open(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fchmod(descriptor, mode)
-            os.fsync(descriptor)
-        if owner is not None:
-            give_to(temporary, owner)
-        os.replace(temporary, path)
-    finally:
-        Path(temporary).unlink(missing_ok=True)
-    Files().sync_directory(str(path.parent))
+    with atomic_file(path) as file:
+        file.write(content)
+        os.fchmod(file.fileno(), mode)
+        if owner is not None and os.geteuid() == 0:
+            os.fchown(file.fileno(), *owner)
 
 
 def open_to_append(path: Path) -> BinaryIO:

@@ -20,9 +20,8 @@ from weakref import WeakSet
 import lmdb
 
 from znoded.zab_raft.errors import CheckpointDamaged, CheckpointFailed
-from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, Files
+from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE, UNFINISHED, Files
 from znoded.zab_raft.storage.increment import (
-    UNFINISHED,
     Changes,
     IncrementReader,
     Item,

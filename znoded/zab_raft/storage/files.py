@@ -6,6 +6,7 @@ import errno
 import os
 from collections.abc import Callable, Sequence
 
+from znoded.atomic_file import fsync_directory, replacing
 from znoded.platforms import UNSUPPORTED, fsync
 
 #: The owner alone changes anything; its group, such as that of backups, may read.
@@ -13,6 +14,8 @@ FILE_MODE = 0o640
 DIRECTORY_MODE = 0o750
 COPY_BYTES = 1 << 20
 ZEROS_BYTES = 1 << 20
+#: The suffix of a file while it is written.
+UNFINISHED = ".new"
 
 
 class Files:
@@ -94,11 +97,7 @@ class Files:
     def sync_directory(self, path: str) -> None:
         """Return when the names in the directory (files made, renamed, removed) are on the device."""
         try:
-            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            try:
-                fsync(descriptor)
-            finally:
-                os.close(descriptor)
+            fsync_directory(path)
         except OSError as error:
             # Above a mounted volume lies a directory that we cannot have changed, and may be unable to open or sync.
             if error.errno not in (errno.EACCES, *UNSUPPORTED) or os.access(path, os.W_OK):
@@ -106,15 +105,8 @@ class Files:
 
     def replace(self, path: str, content: bytes) -> None:
         """Replace a file's content durably; a crash leaves the old one or the new one, whole."""
-        temporary = path + ".new"
-        descriptor = self.create(temporary)
-        try:
+        with replacing(self, path, path + UNFINISHED) as descriptor:
             self.write(descriptor, 0, [content])
-            self.sync(descriptor)
-        finally:
-            self.close(descriptor)
-        self.rename(temporary, path)
-        self.sync_directory(os.path.dirname(path))
 
 
 def _if_supported(module: object, name: str, *arguments: object) -> int | None:

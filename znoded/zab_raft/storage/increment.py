@@ -20,9 +20,10 @@ from struct import Struct
 from struct import error as StructError
 from typing import NamedTuple
 
+from znoded.atomic_file import replacing
 from znoded.jute.checksum import crc32c
 from znoded.zab_raft.errors import CheckpointDamaged
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import UNFINISHED, Files
 
 #: A key and its new value; `None` when the key is deleted.
 Item = tuple[bytes, bytes | None]
@@ -32,7 +33,6 @@ Changes = Mapping[bytes, Mapping[bytes, bytes | None]]
 MAGIC = b"zincrmnt"
 FORMAT = 1
 #: How the name of an increment ends that is not written yet.
-UNFINISHED = ".new"
 #: Also the least that a transaction stores. With fewer, the turns at the interpreter's lock, one for each portion and
 #: step, take longer than the work.
 PORTION_ITEMS = 256
@@ -137,9 +137,7 @@ def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
 
 def write_increment(files: Files, path: str, parts: Iterable[Portion], index: int, term: int) -> None:
     """Put the increment in place durably; a crash or an `OSError` leaves all of it or none."""
-    temporary = path + UNFINISHED
-    descriptor = files.create(temporary)
-    try:
+    with replacing(files, path, path + UNFINISHED) as descriptor:
         position = _POSITION.pack(index, term)
         checksum = crc32c(position)
         offset = _START.size + len(position)
@@ -155,14 +153,6 @@ def write_increment(files: Files, path: str, parts: Iterable[Portion], index: in
                 unsynced_bytes = 0
             give_way()
         files.write(descriptor, 0, [_START.pack(MAGIC, FORMAT, checksum), position])
-        files.sync(descriptor)
-    except OSError:
-        files.close(descriptor)
-        files.remove(temporary)
-        raise
-    files.close(descriptor)
-    files.rename(temporary, path)
-    files.sync_directory(os.path.dirname(path))
 
 
 class IncrementReader:

@@ -1,0 +1,93 @@
+"""Atomic replacement of a file: after a crash it has its old content or its new one, whole."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import BinaryIO, NamedTuple, Protocol
+
+from znoded.platforms import IS_POSIX, UNSUPPORTED, fsync
+
+
+class FileOperations(Protocol):
+    """The steps of a replacement. Storage has its own, `Files`, through which tests inject faults."""
+
+    def create(self, path: str) -> int: ...
+    def sync(self, descriptor: int) -> None: ...
+    def close(self, descriptor: int) -> None: ...
+    def rename(self, source: str, target: str) -> None: ...
+    def remove(self, path: str) -> None: ...
+    def sync_directory(self, path: str) -> None: ...
+
+
+@contextmanager
+def replacing(files: FileOperations, path: str, temporary: str) -> Iterator[int]:
+    """The descriptor of `temporary`, which durably becomes `path` if the block succeeds, and is removed if not."""
+    descriptor = files.create(temporary)
+    try:
+        try:
+            yield descriptor
+            files.sync(descriptor)
+        finally:
+            files.close(descriptor)
+        files.rename(temporary, path)
+    except BaseException:
+        with suppress(OSError):
+            files.remove(temporary)
+        raise
+    files.sync_directory(os.path.dirname(path))
+
+
+@contextmanager
+def atomic_file(path: str | os.PathLike[str], mode: int = 0o600, *, temporary: str = "") -> Iterator[BinaryIO]:
+    """A file outside storage, to be written as `replacing` does. Raises OSError.
+
+    It has `mode`, less the umask, from its creation on. A symbolic link at `path` is replaced, not followed.
+    """
+    temporary = temporary or os.path.join(os.path.dirname(path), f".znoded-{os.urandom(8).hex()}")
+    with (
+        replacing(_PortableFiles(mode), os.fspath(path), temporary) as descriptor,
+        open(descriptor, "wb", closefd=False) as file,
+    ):
+        yield file
+
+
+class _PortableFiles(NamedTuple):
+    """FileOperations for any directory that a user names, on any system."""
+
+    mode: int
+
+    def create(self, path: str) -> int:
+        return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | getattr(os, "O_BINARY", 0), self.mode)
+
+    def sync(self, descriptor: int) -> None:
+        fsync(descriptor)
+
+    def close(self, descriptor: int) -> None:
+        os.close(descriptor)
+
+    def rename(self, source: str, target: str) -> None:
+        os.replace(source, target)
+
+    def remove(self, path: str) -> None:
+        os.unlink(path)
+
+    def sync_directory(self, path: str) -> None:
+        """Skipped where it cannot be done: on Windows, in a write-only directory, on some network file systems."""
+        try:
+            if IS_POSIX:
+                fsync_directory(path or os.curdir)
+        except OSError as error:
+            if error.errno not in (errno.EACCES, errno.EBADF, *UNSUPPORTED):
+                raise
+
+
+def fsync_directory(path: str) -> None:
+    """Return when the names in a directory are on the device. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))
+    try:
+        fsync(descriptor)
+    finally:
+        os.close(descriptor)
