@@ -18,6 +18,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from znoded.backoff import Backoff
 from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
@@ -45,7 +46,7 @@ class Schedule:
         self._checks = LoopingCall(self._check)
         self._checks.clock = reactor
         self._due_s = 0.0
-        self._retry_s = RETRY_FIRST_S
+        self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0
         self._running: Deferred[None] | None = None
         self._store_call: Deferred[Any] | None = None
@@ -83,10 +84,9 @@ class Schedule:
             if wait_s <= 0:
                 await self._take(cell)
                 await self._in_thread(self._clean_up, cell, stored)
-            self._retry_s = RETRY_FIRST_S
+            self._backoff.reset()
         except (BackupError, StorageError, OSError) as error:
-            wait_s = min(self._retry_s, interval_s)
-            self._retry_s = min(2 * self._retry_s, RETRY_LAST_S)
+            wait_s = min(self._backoff.next(), interval_s)
             if self._checks.running:
                 self._backups.failed(f"{error}; retrying in {wait_s:.0f} s")
         self._due_s = self._reactor.seconds() + wait_s

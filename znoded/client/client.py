@@ -11,6 +11,7 @@ from typing import Any, Self
 from urllib.parse import urlencode
 from weakref import WeakSet
 
+from znoded.backoff import Backoff
 from znoded.client.calls import Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
@@ -402,8 +403,7 @@ class _Pauses:
     def __init__(self, client: Client, patience_s: float, pause_most_s: float) -> None:
         self._client = client
         self._patience_s = patience_s
-        self._pause_most_s = pause_most_s
-        self._pause_s = min(PAUSE_S, pause_most_s)
+        self._backoff = Backoff(PAUSE_S, pause_most_s, random.random)
         #: From the first failure on: what went before may have been a long wait, at a member that was well.
         self._deadline_s: float | None = None
         self._failures: Counter[Member] = Counter()
@@ -424,8 +424,7 @@ class _Pauses:
             self._deadline_s = io.now_s() + self._patience_s
         if io.now_s() >= self._deadline_s:
             raise Unavailable(f"no member answered within {self._patience_s:g} s") from failure
-        await io.sleep(self._pause_s * random.uniform(0.5, 1))
-        self._pause_s = min(2 * self._pause_s, self._pause_most_s)
+        await io.sleep(self._backoff.next())
 
 
 async def _answer(call: Call) -> Fields | ApiError:

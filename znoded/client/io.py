@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar, cast
 
+from znoded.backoff import Backoff
+
 T = TypeVar("T")
 
 #: Between two looks at a `PolledSignal`, growing.
@@ -72,10 +74,9 @@ class PolledSignal:
 
     async def wait(self) -> None:
         """Return when it is set."""
-        pause_s = POLL_S
+        backoff = Backoff(POLL_S, POLL_MOST_S)
         while not self._is_set:
-            await self._io.sleep(pause_s)
-            pause_s = min(2 * pause_s, POLL_MOST_S)
+            await self._io.sleep(backoff.next())
 
 
 def has_signals(io: Io) -> bool:

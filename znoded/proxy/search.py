@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.addresses import is_wildcard
+from znoded.backoff import Backoff
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.link import Link, LinkFactory, Route
@@ -109,7 +110,7 @@ class Search:
         self._on_lost = on_lost
         self._links: dict[str, Link] = {}
         self._dialling: dict[Link, Deferred[Any]] = {}
-        self._retry: dict[str, tuple[float, float]] = {}  # when, and after how long
+        self._retry: dict[str, tuple[float, Backoff]] = {}  # when, and the delays after that
         self._logged: dict[str, tuple[str, float]] = {}
         #: By address: why it failed last, and the cluster that it welcomed this proxy to last.
         self.failures: dict[str, str] = {}
@@ -166,8 +167,8 @@ class Search:
     def failed(self, address: str, why: str) -> None:
         """Leave the address alone for a while."""
         now_s = self._reactor.seconds()
-        delay_s = min(2 * self._retry[address][1], RETRY_S_MOST) if address in self._retry else RETRY_S_LEAST
-        self._retry[address] = now_s + delay_s, delay_s
+        backoff = self._retry[address][1] if address in self._retry else Backoff(RETRY_S_LEAST, RETRY_S_MOST)
+        self._retry[address] = now_s + backoff.next(), backoff
         if not why:
             return
         self.failures[address] = why = printable(why)

@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from znoded.backoff import Backoff
 from znoded.config.old_ensemble import OldServer
 from znoded.jute.primitives import JuteError
 from znoded.migrate.checks.differences import Difference, Kind, differences
@@ -93,7 +94,7 @@ class _Failed(NamedTuple):
 
     generation: int
     outcome: Outcome
-    wait_s: float
+    backoff: Backoff
     until_s: float
 
 
@@ -151,14 +152,14 @@ class Comparison:
         if (moment.epoch, await self._offload(partial(_gap, moment, ours, known.counts))) == known[:2]:
             self._failed = None
             return known.outcome
-        wait_s = BACK_OFF_S
+        backoff = Backoff(BACK_OFF_S, BACK_OFF_MOST_S)
         if (failed := self._failed) and failed.generation == moment.generation:
             if self._reactor.seconds() < failed.until_s:
                 return failed.outcome
-            wait_s = min(2 * failed.wait_s, BACK_OFF_MOST_S)
+            backoff = failed.backoff
         outcome = await self._with_snapshot(moment, ours)
-        until_s = self._reactor.seconds() + wait_s
-        self._failed = _Failed(moment.generation, outcome, wait_s, until_s) if outcome.problems else None
+        until_s = self._reactor.seconds() + backoff.next()
+        self._failed = _Failed(moment.generation, outcome, backoff, until_s) if outcome.problems else None
         return outcome
 
     async def _with_snapshot(self, moment: _Moment, ours: int) -> Outcome:

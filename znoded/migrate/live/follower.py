@@ -18,6 +18,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from znoded.backoff import Backoff
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES, OldEnsemble
 from znoded.jute.txns import Txn
 from znoded.migrate.checks.rehearsal import Rehearsal
@@ -108,7 +109,8 @@ class Follower:
         self._current: _Connection | None = None
         self._problems: dict[str, str] = {}
         self._redial_at_ms: dict[str, int] = {}
-        self._now_ms = self._backoff_ms = self._paused_until_ms = self._heard_since_ms = self._touched_at_ms = 0
+        self._backoff_ms = Backoff(TICK_MS, BACKOFF_MS_MOST)
+        self._now_ms = self._paused_until_ms = self._heard_since_ms = self._touched_at_ms = 0
         self._silence_ms = ensemble.tick_ms
         self._numbers = count(1)
         self._ended_link = 0
@@ -275,8 +277,9 @@ class Follower:
         if connection is self._current:
             self._current = None
             has_lasted = connection.synced_ms is not None and self._now_ms - connection.synced_ms > BACKOFF_MS_MOST
-            self._backoff_ms = 0 if has_lasted else min(max(2 * self._backoff_ms, TICK_MS), BACKOFF_MS_MOST)
-            self._paused_until_ms = self._now_ms + self._backoff_ms
+            if has_lasted:
+                self._backoff_ms.reset()
+            self._paused_until_ms = self._now_ms + (0 if has_lasted else int(self._backoff_ms.next()))
 
     def _close_all(self, problem: str) -> None:
         for connection in list(self._connections.values()):
@@ -309,7 +312,8 @@ class Follower:
         migration = self.tree.migration
         if migration is None or not self._leads:
             self._close_all("this member does not lead the cluster any more")
-            self._backoff_ms = self._paused_until_ms = 0
+            self._backoff_ms.reset()
+            self._paused_until_ms = 0
             return
         # ZooKeeper asks twice in its tick, which is too seldom where the cell grants shorter timeouts than it does.
         due_ms = self._touched_at_ms + self._state.config.session_timeout_min_ms // 3

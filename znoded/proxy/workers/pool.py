@@ -6,7 +6,7 @@ import math
 import os
 import socket
 from collections.abc import Callable, Iterator, MutableSequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from znoded.backoff import Backoff
 from znoded.config import Config
 from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
@@ -58,7 +59,7 @@ class _Slot:
     number: int
     child: Child | None = None
     restart_count: int = 0
-    delay_s: float = 0.0
+    backoff: Backoff = field(default_factory=lambda: Backoff(RESTART_S_LEAST, RESTART_S_MOST))
     timer: IDelayedCall | None = None
     #: Its first process has neither served nor ended yet.
     is_new: bool = True
@@ -181,9 +182,9 @@ class Pool:
     def _restart_later(self, slot: _Slot, what: str) -> None:
         slot.is_new = False
         slot.restart_count += 1
-        slot.delay_s = min(max(2 * slot.delay_s, RESTART_S_LEAST), RESTART_S_MOST)
-        log.error("worker {worker} {what}; restarting it in {s:g} s", worker=slot.number, what=what, s=slot.delay_s)
-        slot.timer = self._reactor.callLater(slot.delay_s, self._spawn, slot)
+        delay_s = slot.backoff.next()
+        log.error("worker {worker} {what}; restarting it in {s:g} s", worker=slot.number, what=what, s=delay_s)
+        slot.timer = self._reactor.callLater(delay_s, self._spawn, slot)
 
     def _look(self) -> None:
         """Silence is counted in looks: a parent that was paused itself has not read the heartbeats yet."""
@@ -236,7 +237,7 @@ class Pool:
             cell.surveys.forget(child)
         if not self._is_stopping:
             if self._reactor.seconds() - child.started_s >= STABLE_S:
-                slot.delay_s = 0.0
+                slot.backoff.reset()
             self._restart_later(slot, how)
         self._waiters.poke()
 

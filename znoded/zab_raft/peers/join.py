@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from znoded.backoff import Backoff
 from znoded.jute.frames import frame
 from znoded.zab_raft.peers.bootstrap import (
     ANSWER_BYTES_LIMIT,
@@ -61,7 +62,7 @@ class Entering:
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
         self._why = ""
-        self._round_s = ROUND_S
+        self._round = Backoff(ROUND_S, MAX_ROUND_S)
         self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
 
@@ -75,7 +76,7 @@ class Entering:
     def _begin_round(self) -> None:
         self._answers.clear()
         self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
-        self._call = self._dialler.reactor.callLater(self._round_s, self._end_round)
+        self._call = self._dialler.reactor.callLater(self._round.delay, self._end_round)
         self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # its file may be out of date
         others = {number: where for number, where in self._addresses.items() if number != self._number}
         for number, address in others.items():
@@ -152,7 +153,8 @@ class Entering:
     def _end_round(self) -> None:
         for number in self._asking:
             self._tell(number, "timed out")
-        self._round_s = min(2 * self._round_s, MAX_ROUND_S) if self._asking else self._round_s
+        if self._asking:
+            self._round.next()
         self.stop()
         self.table = self.table._replace(reached=self._incarnations)
         callers = self._dialler.gate.callers

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from znoded.backoff import Backoff
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.gate import NOT_IN_A_CELL_YET
@@ -26,21 +27,6 @@ class LinkEvents(Protocol):
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
         """What was sent last may be lost. It is being made again."""
-
-
-class Backoff:
-    """How long to wait before the next try: from 50 ms on, twice as long each time, up to a second, less up to half."""
-
-    def __init__(self, random: Callable[[], float]) -> None:
-        self._random = random
-        self._pause_s = FIRST_PAUSE_S
-
-    def next_s(self) -> float:
-        pause_s, self._pause_s = self._pause_s, min(2 * self._pause_s, LONGEST_PAUSE_S)
-        return pause_s * (1 - self._random() / 2)
-
-    def reset(self) -> None:
-        self._pause_s = FIRST_PAUSE_S
 
 
 class Link:
@@ -71,7 +57,7 @@ class Link:
         self._raft_id = raft_id
         self._events = events
         self._log = log
-        self._backoff = Backoff(random)
+        self._backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S, random)
         self._connection: Lanes | None = None
         self._dialling: Deferred[Any] | None = None
         self._pause: DelayedCall | None = None
@@ -198,4 +184,4 @@ class Link:
         self._events.link_lost(self._raft_id, by_other)
 
     def _try_again(self) -> None:
-        self._pause = self._dialler.reactor.callLater(self._backoff.next_s(), self.start)
+        self._pause = self._dialler.reactor.callLater(self._backoff.next(), self.start)

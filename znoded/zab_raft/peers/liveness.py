@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import ceil
 
+from znoded.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
@@ -63,7 +64,7 @@ class Requests:
     """
 
     def __init__(self, election_s: float) -> None:
-        self._min_timeout_s = self._timeout_s = silence_s(election_s)
+        self._timeout = Backoff(silence_s(election_s), MAX_BACKOFF * silence_s(election_s))
         self._first_s: float | None = None
         self._last_s = 0.0
 
@@ -72,14 +73,14 @@ class Requests:
 
         A single request may rightly be ignored, so only repeated ones count.
         """
-        if self._first_s is None or age_s - self._last_s > self._timeout_s:
+        if self._first_s is None or age_s - self._last_s > self._timeout.delay:
             self._first_s = age_s
-            if age_s > GOOD_TIMEOUTS * self._timeout_s:
-                self._timeout_s = self._min_timeout_s
+            if age_s > GOOD_TIMEOUTS * self._timeout.delay:
+                self._timeout.reset()
         self._last_s = age_s
-        if age_s - self._first_s < self._timeout_s:
+        if age_s - self._first_s < self._timeout.delay:
             return False
-        self._timeout_s = min(2 * self._timeout_s, MAX_BACKOFF * self._min_timeout_s)
+        self._timeout.next()
         return True
 
     def clear(self) -> None:

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
+from znoded.backoff import Backoff
 from znoded.feature_level import Level
 from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
@@ -19,7 +20,7 @@ from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.dialler import Dialled
-from znoded.zab_raft.peers.link import Backoff
+from znoded.zab_raft.peers.link import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from znoded.zab_raft.peers.snapshot_wire import (
     Part,
     decode_position,
@@ -146,7 +147,7 @@ class SnapshotStream:
         self._source = source
         self._bytes_per_second = bytes_per_second
         self._events = events
-        self._backoff = Backoff(random)
+        self._backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S, random)
         self._reader: ChunkReader | None = None
         self._connection: Dialled | None = None
         self._dialling: Deferred[Any] | None = None
@@ -297,7 +298,7 @@ class SnapshotStream:
             return
         if self._pause is not None and self._pause.active():
             self._pause.cancel()
-        self._pause = self._reactor.callLater(self._backoff.next_s(), self.start)
+        self._pause = self._reactor.callLater(self._backoff.next(), self.start)
 
     def _check_progress(self) -> None:
         left_s = self._silent_until_s() + GIVE_UP_S - self._reactor.seconds()
