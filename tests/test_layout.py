@@ -22,6 +22,7 @@ TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java",
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
 MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
+MAY_IMPORT["atomic_file"] = {"platforms"}
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 PURE_PACKAGES = {"jute", "tree", "watches"}
