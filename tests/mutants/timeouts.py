@@ -24,7 +24,7 @@ MUTANTS = [
     Mutant("slow-disks-hang", HEALTH, " + self._slack_ticks", ""),
     Mutant("slow-leader-hands-over-to-its-like", HEALTH, " + self._excused_ticks", ""),
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
-    Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "2 * self._timeout_s", "self._timeout_s"),
+    Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "self._timeout.next()", "pass"),
     Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.of(address))", ")"),
     Mutant("handshake-has-one-deadline", "zab_raft/peers/connection.py", "self._start_timeout(SILENCE_S)", "pass"),
     Mutant("frame-behind-a-handshake-is-lost", "zab_raft/peers/connection.py", " if self._is_open else start + 1", ""),
