@@ -26,7 +26,7 @@ PRIVATE = only(*ANN)
 def house():
     house, _, checkpoint = kept()
     house.checkpoint, house.tree.level = checkpoint, Level.HEALING
-    house.tree.history.block_changes, house.tree.history.segment_bytes = 8, 8000
+    house.tree.history.log.block_changes, house.tree.history.log.segment_bytes = 8, 8000
     house.ann, house.bob = house.session(1, ANN), house.session(2)
     clock = Clock()
     reads = Reads(house.tree, SimpleNamespace(serving=True, turns_clients_away=False), None, clock)

@@ -392,7 +392,7 @@ def test_one_that_waited_holds_since_the_last_one_before_it_went(house: ApiHouse
     wall.step()
     house.done("session/close", {"session": second})
     assert info(house)["held_since_ms"] == came_ms, "one behind it went"
-    house.member.tree.history._close_newest()
+    house.member.tree.history.log._close_newest()
     went_ms = wall.step()
     release(house, first, token(held))
     wall.step()
@@ -406,11 +406,11 @@ def test_one_that_waited_holds_since_the_last_one_before_it_went(house: ApiHouse
 def test_since_when_is_not_guessed_where_the_history_is_gone(house: ApiHouse, session: str, other: str) -> None:
     holder_token = token(acquire(house, session))
     came_ms = info(house)["holder"]["since_ms"]
-    house.member.tree.history.oldest = holder_token + 1
+    house.member.tree.history.log.oldest = holder_token + 1
     assert info(house)["held_since_ms"] == came_ms, "nobody came or went since"
     acquire(house, other)
     assert info(house)["held_since_ms"] is None
-    house.member.tree.history.oldest = holder_token
+    house.member.tree.history.log.oldest = holder_token
     assert info(house)["held_since_ms"] == came_ms
 
 
@@ -419,7 +419,7 @@ def test_since_when_is_not_looked_for_behind_too_many_changes(
 ) -> None:
     acquire(house, session)
     acquire(house, other)
-    house.member.tree.history._close_newest()
+    house.member.tree.history.log._close_newest()
     assert info(house)["held_since_ms"] is not None
     monkeypatch.setattr(history, "LOOK_BACK_BYTES", 1)
     assert info(house)["held_since_ms"] is None

@@ -82,7 +82,7 @@ def test_a_revision_of_the_future_is_refused(house: ApiHouse) -> None:
 
 def test_a_past_that_is_gone_is_named_with_the_oldest_there_is(house: ApiHouse) -> None:
     house.put("/a")
-    house.member.tree.history.oldest = house.member.state.zxid
+    house.member.tree.history.log.oldest = house.member.state.zxid
     status, content = house.ask("watch?key=/a&after=1")
     assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", house.member.state.zxid)
 

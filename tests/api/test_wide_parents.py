@@ -163,7 +163,7 @@ def test_a_line_is_looked_through_again_after_another_members_state_came(wide: A
     keys = [contend(wide) for _ in range(9)]
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
     keys.append(contend(wide))
-    wide.member.tree.history.oldest = wide.member.state.zxid
+    wide.member.tree.history.log.oldest = wide.member.state.zxid
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
 
 

@@ -16,7 +16,7 @@ from znoded.tree.txn_records import TxnRequest
 def check_authors(tree: Tree, reference: Reference) -> int:
     """How many changes were checked. One that a restore made offline has no command. Authors need level 5."""
     count = 0
-    for block in tree.history.blocks_after(tree.history.oldest):
+    for block in tree.history.log.blocks_after(tree.history.oldest):
         for place, revision in enumerate(block.revisions):
             if (
                 (step := reference.steps.get(revision)) is not None

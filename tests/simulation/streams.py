@@ -265,7 +265,7 @@ class StreamSimulation(Simulation):
     def serve_api(self, server: Server) -> None:
         """Called by the process of a member or proxy that has just begun."""
         member = server.member
-        server.tree.history.block_changes = BLOCK_CHANGES
+        server.tree.history.log.block_changes = BLOCK_CHANGES
         backend = self.features.api.routes_of(server).backend
         feed = Feed(backend, Unread(member.reactor, member.state.limits.api_unread_bytes, lambda _count: None))
         feed.start()

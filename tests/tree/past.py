@@ -14,7 +14,7 @@ def kept(limit_bytes: int = 8 * MIB, retention_ms: int = 3_600_000) -> tuple[Wor
     """A tree that keeps so much of its history, a session of it, and its checkpoint."""
     house = World(TreeOptions(history_bytes=limit_bytes, history_retention_ms=retention_ms))
     checkpoint = Checkpoint()
-    house.tree.history.read_stored = checkpoint.read_stored
+    house.tree.history.log.read_stored = checkpoint.read_stored
     return house, house.session(), checkpoint
 
 

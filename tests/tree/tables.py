@@ -34,7 +34,7 @@ class Checkpoint:
 
     def load(self) -> Tree:
         tree = Tree()
-        tree.history.read_stored = self.read_stored
+        tree.history.log.read_stored = self.read_stored
         tree.load(self.read)
         return tree
 

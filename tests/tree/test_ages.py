@@ -38,14 +38,14 @@ def test_thinned_samples_are_few_and_err_only_towards_younger() -> None:
 def test_a_clock_that_jumps_ahead_drops_no_young_history() -> None:
     house = World(TreeOptions(history_retention_ms=1000))
     history, client = house.tree.history, house.session()
-    history.block_changes = history.segment_bytes = 1
-    history.aged_revision = 0
+    history.log.block_changes = history.log.segment_bytes = 1
+    history.log.aged_revision = 0
     for number in range(5):
         client.create(b"/n%d" % number)
     house.now_ms += YEAR_MS
     client.create(b"/late")
     house.tree.take_changes()
     assert history.oldest == 0
-    history.aged_revision = 4
+    history.log.aged_revision = 4
     house.tree.take_changes()
     assert history.oldest == 4

@@ -144,7 +144,7 @@ def test_to_take_the_changes_runs_no_code_for_each_znode(house: World, client: C
             path = b"/%d-%d" % (count, number)
             client.create(path, acl=world(Perm.CREATE))
             assert client.create_ttl(path + b"/x", 1_000) == path + b"/x"
-        house.tree.history.reset(house.tree.zxid)  # its share has a bound of its own
+        house.tree.history.log.reset(house.tree.zxid)  # its share has a bound of its own
         return work_of(lambda: (digest_input(house.tree), house.tree.take_changes()))
 
     assert work_after(1) >= work_after(500)

@@ -363,7 +363,7 @@ def snapshot_pieces(scene, count):
 def history_of_writes(scene, count):
     for _ in range(count):
         scene.user.set(scene.here)
-        scene.tree.history.block_changes = 1  # each is packed with its ACL
+        scene.tree.history.log.block_changes = 1  # each is packed with its ACL
 
 
 def single_reads(scene, count):
@@ -398,7 +398,7 @@ def watching(scene, count):
     lists = dict.fromkeys(("data", "exist", "child", "persistent", "recursive"), paths)
     view = TreeAsSeen(scene.tree, scene.user.identities)
     for has_history in True, False:
-        scene.tree.history.oldest = scene.first_zxid + (not has_history)
+        scene.tree.history.log.oldest = scene.first_zxid + (not has_history)
         assert len(catch_up(scene.watches, has_history, view, scene.first_zxid, **lists)) >= count
         for path in paths:
             scene.other_bytes += len(lists) * len(path)

@@ -76,7 +76,7 @@ def test_every_change_is_recorded_with_those_of_the_parents_children(house: Worl
 def test_who_might_read_is_judged_by_the_acl_that_the_znode_or_the_parent_had(
     house: World, client: Client, block_changes: int
 ) -> None:
-    house.tree.history.block_changes = block_changes
+    house.tree.history.log.block_changes = block_changes
     closed, ann = only(b"digest", b"ann:x"), house.session(0x200, (b"digest", b"ann:x"))
     client.create(b"/p")
     begin = house.tree.zxid
@@ -157,7 +157,7 @@ def test_what_a_change_of_the_usage_made_is_the_same_in_every_form_of_the_histor
     client.set(b"/q", b"")
     client.delete(stats)
     changes = house.tree.history.changes(begin, house.tree.zxid, 99)
-    house.tree.history._close_newest()
+    house.tree.history.log._close_newest()
     assert house.tree.history.changes(begin, house.tree.zxid, 99) == changes
 
 
@@ -206,15 +206,15 @@ def test_the_oldest_changes_go_when_there_are_too_many() -> None:
             checkpoint.write(house.tree.take_changes())
     store(house, checkpoint)
     history = house.tree.history
-    assert history.size_bytes <= MIB
+    assert history.log.size_bytes <= MIB
     assert bytes_in(checkpoint) < 1.3 * MIB
-    assert history.size_bytes > 0.7 * MIB, "no more goes than has to"
+    assert history.log.size_bytes > 0.7 * MIB, "no more goes than has to"
     assert min(revisions) < history.oldest < max(revisions)
     for revision in list(revisions)[::500]:
         if revision >= history.oldest:
             assert value_at(history, b"/a", revision) == revisions[revision]
     loaded = Tree(house.tree.options)
-    loaded.history.read_stored = checkpoint.read_stored
+    loaded.history.log.read_stored = checkpoint.read_stored
     loaded.load(checkpoint.read)
     assert loaded.history.oldest == history.oldest
     assert value_at(loaded.history, b"/a", history.oldest) == revisions[history.oldest]
@@ -287,7 +287,7 @@ def test_only_what_is_not_in_the_checkpoint_stays_in_memory() -> None:
         taken_bytes = tracemalloc.get_traced_memory()[0] - before
     finally:
         tracemalloc.stop()
-    assert tree.history.size_bytes > 3 * MIB
+    assert tree.history.log.size_bytes > 3 * MIB
     assert taken_bytes < 2.5 * MIB
 
 
@@ -297,8 +297,8 @@ def test_a_stuck_checkpoint_does_not_let_memory_grow_without_a_limit() -> None:
     for _ in range(30):
         client.set(b"/a", b"x" * 300_000)
         house.tree.restore_changes(house.tree.take_changes())
-    assert house.tree.history.size_bytes <= 2 * MIB
-    assert house.tree.history.unstored_bytes > MIB, "a checkpoint is due by what it would write"
+    assert house.tree.history.log.size_bytes <= 2 * MIB
+    assert house.tree.history.log.unstored_bytes > MIB, "a checkpoint is due by what it would write"
 
 
 def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
@@ -309,7 +309,7 @@ def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
     client.close()
     house.session(0x200)
     for _ in range(2):
-        house.tree.history.add((house.tree.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
+        house.tree.history.log.add((house.tree.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
         house.tree.zxid += 1
     store(house, checkpoint)
     segments = [decode_segment(value) for value in checkpoint.tables[b"history_segments"].values()]
@@ -376,9 +376,9 @@ def test_most_of_a_block_is_packed_ahead_and_a_few_changes_are_not(
     for _ in range(changes):
         client.set(b"/", b"x" * size_bytes)
     before = history.changes(begin, house.tree.zxid, changes)
-    assert history.size_bytes == 0
-    history.pack_ahead()
-    assert (history.size_bytes > 0) == is_packed
+    assert history.log.size_bytes == 0
+    history.log.pack_ahead()
+    assert (history.log.size_bytes > 0) == is_packed
     assert history.changes(begin, house.tree.zxid, changes) == before
 
 
@@ -392,7 +392,7 @@ def test_what_was_taken_back_does_not_fill_a_block() -> None:
 
 
 def test_a_tree_without_a_checkpoint_has_nothing_stored(house: World) -> None:
-    assert house.tree.history.read_stored(b"history", b"key", slice(None)) is None
+    assert house.tree.history.log.read_stored(b"history", b"key", slice(None)) is None
 
 
 def test_what_no_segment_has_yet_goes_when_it_is_older_than_the_retention() -> None:
@@ -413,7 +413,7 @@ def test_memory_is_bounded_although_more_may_be_kept() -> None:
     for _ in range(100):
         client.set(b"/a", b"x" * MIB)
     assert house.tree.history.oldest > 0
-    assert house.tree.history.size_bytes <= house.tree.options.history_memory_bytes
+    assert house.tree.history.log.size_bytes <= house.tree.options.history_memory_bytes
 
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:

@@ -24,13 +24,13 @@ HOME = "127.0.0.1"
 @pytest.fixture(params=[1, 3, 512], ids="blocks of {}".format)
 def house(request):
     house = World(TreeOptions(ttl_nodes=True))
-    house.tree.history.block_changes = request.param
+    house.tree.history.log.block_changes = request.param
     house.tree.level = Level.HEALING
     return house
 
 
 def authors(house):
-    blocks = house.tree.history.blocks_after(0)
+    blocks = house.tree.history.log.blocks_after(0)
     return [decode_author(block.author(place)) for block in blocks for place in range(len(block.kinds))]
 
 
@@ -119,7 +119,7 @@ def test_identities_that_cannot_be_decoded_are_left_out(house):
 def test_a_block_of_an_earlier_level_has_unknown_authors():
     house, client, _ = kept()
     client.create(b"/a", b"value")
-    block = PackedBlock(house.tree.history.kept()[1][0][1])
+    block = PackedBlock(house.tree.history.log.kept()[1][0][1])
     assert (block.after(0), decode_author(block.author(0)), block.lifetime(0)) == (house.tree.nodes[b"/a"], None, None)
 
 
@@ -127,7 +127,7 @@ def written(count, **limits):
     """Revisions by the time of their change, over several stored segments, blocks in memory and unpacked changes."""
     house, client, checkpoint = kept(**limits)
     house.tree.level = Level.HEALING
-    house.tree.history.block_changes, house.tree.history.segment_bytes = 3, 1500
+    house.tree.history.log.block_changes, house.tree.history.log.segment_bytes = 3, 1500
     revisions = {}
     for number in range(count):
         house.now_ms += 9
@@ -144,15 +144,15 @@ def test_a_time_gives_the_revision_before_the_first_later_change():
     assert history.oldest_time_ms() == min(revisions)
     for time_ms, revision in revisions.items():
         assert (history.revision_at(time_ms - 1), history.revision_at(time_ms)) == (revision - 1, revision)
-        assert decode_author(history.author_at(revision)).cause is Cause.CLIENT
-    assert history.author_at(1) is history.author_at(house.tree.zxid + 1) is None
+        assert decode_author(history.log.author_at(revision)).cause is Cause.CLIENT
+    assert history.log.author_at(1) is history.log.author_at(house.tree.zxid + 1) is None
 
 
 def test_a_quiet_tree_knows_since_when_it_is_unchanged_also_after_a_restart():
     house, checkpoint, revisions = written(20, retention_ms=60_000)
     house.now_ms += 3_600_000
     client = house.session(1 << 56 | 0x200)
-    house.tree.history.drop_all(house.tree.zxid)
+    house.tree.history.log.drop_all(house.tree.zxid)
     assert house.tree.history.oldest_time_ms() == house.now_ms
     store(house, checkpoint)
     quiet_since = house.now_ms
@@ -182,13 +182,13 @@ def test_blocks_come_newest_first_and_end_where_the_history_was_dropped_meanwhil
     def seen(blocks):
         return [revision for block in blocks if block for revision in reversed(block.revisions)]
 
-    assert seen(history.newest_first(b"/", last + 1)) == sorted(revisions.values(), reverse=True)
-    assert len(seen(history.newest_first(b"/a0", 10))) < 10
+    assert seen(history.log.newest_first(b"/", last + 1)) == sorted(revisions.values(), reverse=True)
+    assert len(seen(history.log.newest_first(b"/a0", 10))) < 10
     for begun in 1, 8:
         house, checkpoint, _ = written(50)
-        blocks = house.tree.history.newest_first(b"/", last + 1)
+        blocks = house.tree.history.log.newest_first(b"/", last + 1)
         assert seen(next(blocks) for _ in range(begun))
-        house.tree.history.drop_all(last)
+        house.tree.history.log.drop_all(last)
         store(house, checkpoint)
         assert seen(blocks) == []
-    assert seen(house.tree.history.newest_first(b"/", last + 1)) == []
+    assert seen(house.tree.history.log.newest_first(b"/", last + 1)) == []

@@ -46,13 +46,13 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         self.shrink()
         self.client = self.house.session()
         self.checkpoint = Checkpoint()
-        self.house.tree.history.read_stored = self.checkpoint.read_stored
+        self.house.tree.history.log.read_stored = self.checkpoint.read_stored
         self.copies: dict[int, Copy] = {}
         self.remember()
 
     def shrink(self) -> None:
         history = self.house.tree.history
-        history.block_changes, history.segment_bytes = self.small
+        history.log.block_changes, history.log.segment_bytes = self.small
 
     def remember(self) -> None:
         tree = self.house.tree
@@ -72,7 +72,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule()
     def pack_ahead(self) -> None:
-        self.house.tree.history.pack_ahead()
+        self.house.tree.history.log.pack_ahead()
 
     @rule(path=paths)
     def delete_one(self, path: bytes) -> None:
@@ -149,7 +149,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @invariant()
     def it_is_not_too_large(self) -> None:
-        assert self.house.tree.history.size_bytes <= self.options.history_bytes
+        assert self.house.tree.history.log.size_bytes <= self.options.history_bytes
 
     @rule()
     def the_checkpoint_holds_what_is_kept_and_nothing_else(self) -> None:
@@ -165,7 +165,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
     def restart(self) -> None:
         self.store()
         tree = Tree(self.options)
-        tree.history.read_stored = self.checkpoint.read_stored
+        tree.history.log.read_stored = self.checkpoint.read_stored
         tree.load(self.checkpoint.read)
         assert tree.history.oldest >= self.house.tree.history.oldest
         self.house.tree = tree

@@ -60,7 +60,7 @@ def test_a_slice_of_a_range_ends_although_nothing_was_found() -> None:
 def test_a_range_lacks_what_a_stored_segment_knows_to_be_created_later() -> None:
     house, client, checkpoint = kept()
     history = house.tree.history
-    history.block_changes = history.segment_bytes = 1
+    history.log.block_changes = history.log.segment_bytes = 1
     client.create(b"/a")
     begin = house.tree.zxid
     client.create(b"/a/later")
@@ -82,7 +82,7 @@ def test_a_range_asks_for_very_many_children_sorted_and_goes_on_below_any_of_the
 def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> None:
     house, client, _ = kept()
     history = house.tree.history
-    history.block_changes = 20
+    history.log.block_changes = 20
     paths = [b"/a/%02d" % number for number in range(20)]
     for path in (b"/a", *paths):
         client.create(path)
@@ -110,7 +110,7 @@ def test_watches_that_missed_too_much_of_what_is_stored_are_told_so(monkeypatch:
 def test_stored_changes_are_told_in_order_also_the_second_time() -> None:
     house, client, checkpoint = kept()
     history, begin = house.tree.history, house.tree.zxid
-    history.block_changes = history.segment_bytes = 1
+    history.log.block_changes = history.log.segment_bytes = 1
     paths = [b"/a", b"/b", b"/c"]
     for path in paths:
         client.create(path)
@@ -122,7 +122,7 @@ def test_stored_changes_are_told_in_order_also_the_second_time() -> None:
 def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypatch: pytest.MonkeyPatch) -> None:
     house, client, _ = kept()
     history, begin = house.tree.history, house.tree.zxid
-    history.block_changes = 1
+    history.log.block_changes = 1
     paths = [b"/other", b"/p", b"/p/a", b"/p/b", b"/p/b/below"]
     for path in paths:
         client.create(path)
@@ -136,7 +136,7 @@ def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypa
 def test_a_znode_is_taken_back_over_several_blocks_of_its_children() -> None:
     house, client, checkpoint = kept()
     history = house.tree.history
-    history.block_changes = history.segment_bytes = 1
+    history.log.block_changes = history.log.segment_bytes = 1
     client.create(b"/p", b"old")
     revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
     for path in (b"/p/a", b"/p/b"):
@@ -149,13 +149,13 @@ def test_a_znode_is_taken_back_over_several_blocks_of_its_children() -> None:
 def test_a_znode_and_a_range_are_taken_back_when_every_change_is_packed() -> None:
     house, client, _ = kept()
     history = house.tree.history
-    history.block_changes = 1
+    history.log.block_changes = 1
     client.create(b"/p")
     revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
     client.create(b"/p/c")
     client.create(b"/other")
     client.set_acl(b"/other", world(Perm.READ))
-    history.pack_ahead()
+    history.log.pack_ahead()
     assert value_at(history, b"/p", revision) == old
     assert range_at(history, b"/p", revision, b"", 10) == [(b"/p", old)]
 

@@ -15,7 +15,7 @@ def test_a_revision_that_is_not_reached_or_not_kept_is_refused_with_the_one_that
     with pytest.raises(FutureRevision) as future:
         value_at(history, b"/", current + 1)
     assert future.value.current == current
-    history.reset(current)
+    history.log.reset(current)
     for ask in (
         lambda: value_at(history, b"/", current - 1),
         lambda: range_at(history, b"/", current - 1, b"", 10),
@@ -35,7 +35,7 @@ def test_what_the_checkpoint_does_not_give_now_cannot_be_told() -> None:
     for _ in range(20_000):
         client.set(b"/a", b"x" * 100)
     store(house, checkpoint)
-    house.tree.history.read_stored = lambda table, key, part: None
+    house.tree.history.log.read_stored = lambda table, key, part: None
     with pytest.raises(Unreadable):
         value_at(house.tree.history, b"/a", begin)
     assert house.tree.history.since(begin) is None
@@ -67,11 +67,11 @@ def test_a_block_that_went_while_it_was_looked_for_cannot_be_told() -> None:
         store(house, checkpoint)
 
     write_and_store()
-    keys = [touch.key for touch in history.touches_of(b"/a", begin)]
+    keys = [touch.key for touch in history.log.touches_of(b"/a", begin)]
     kept_key = keys[len(keys) // 2]
-    assert history.block(kept_key).revisions[0] == first_revision(kept_key)
+    assert history.log.block(kept_key).revisions[0] == first_revision(kept_key)
     with pytest.raises(Unreadable, match="no block"):
-        history.block(kept_key[:-1] + bytes((kept_key[-1] ^ 1,)))
+        history.log.block(kept_key[:-1] + bytes((kept_key[-1] ^ 1,)))
     write_and_store()
     with pytest.raises(Unreadable, match="no block"):
-        history.block(keys[0])
+        history.log.block(keys[0])

@@ -180,7 +180,7 @@ def test_a_snapshot_in_pieces_replaces_what_differs(cell):
     assert (cell.tree.nodes, cell.tree.acls, cell.tree.kinds) == (source.tree.nodes, source.tree.acls, {b"/ttl": 70})
     assert {each.id: each.ephemerals for each in cell.tree.sessions.values()} == {NEW: {b"/e"}}
     assert (cell.tree.zxid, cell.tree.history.oldest, cell.calls("sessions_loaded")) == (FIRST + 99, FIRST + 99, [[]])
-    assert not cell.tree.history.size_bytes
+    assert not cell.tree.history.log.size_bytes
 
 
 @pytest.mark.parametrize(

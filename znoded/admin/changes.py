@@ -16,7 +16,7 @@ from znoded.tree.acl import Identities
 from znoded.tree.history.authors import decode_author
 from znoded.tree.history.block import Block, ChangeKind
 from znoded.tree.history.history import PastNode
-from znoded.tree.history.search import NEWEST
+from znoded.tree.history.log import NEWEST
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
 from znoded.tree.tree import Tree
 
@@ -67,10 +67,10 @@ class Changes:
             path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
         )
         with history_errors():
-            touches = history.touches_of(path, oldest)
+            touches = history.log.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
                 if key == NEWEST or first_revision(key) < page.before:
-                    page.add(history.block(key), max(oldest, history.oldest))
+                    page.add(history.log.block(key), max(oldest, history.oldest))
                     if page.is_full:
                         break
                     await self._reads.pause()

@@ -75,7 +75,7 @@ class Subtree:
         top = posixpath.commonpath(list(paths) or [b"/"])
         highest: dict[str, int | None] = {}
         with history_errors():
-            for block in tree.history.newest_first(top, tree.zxid + 1):
+            for block in tree.history.log.newest_first(top, tree.zxid + 1):
                 await self._reads.pause()
                 if block is None:
                     continue

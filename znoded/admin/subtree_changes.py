@@ -55,9 +55,9 @@ class SubtreeChanges:
         start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)
         rights = _Rights(tree, path, call.viewer.identities)
         with history_errors():
-            shown = {history.author_at(first): first for first in listed}
+            shown = {history.log.author_at(first): first for first in listed}
             page = _Page(min(start, revision), taken, shown, limit, call.text("fold") != b"false", call.is_operator)
-            for block in history.newest_first(path, min(start, revision) + 1):
+            for block in history.log.newest_first(path, min(start, revision) + 1):
                 if block is not None:
                     for place in page.places(block, history.oldest):
                         changed = block.paths[place]

@@ -117,7 +117,9 @@ class Locks:
         if after < history.oldest:
             return False
         with suppress(Unreadable):
-            for block in map(history.block, history.blocks_about([attempt.wish.lock], after, CATCH_UP_BYTES) or ()):
+            for block in map(
+                history.log.block, history.log.blocks_about([attempt.wish.lock], after, CATCH_UP_BYTES) or ()
+            ):
                 place = block.first_after(after) - 1
                 while (place := block.kinds.find(DELETED, place + 1)) >= 0:
                     if block.paths[place].startswith(attempt.prefix):

@@ -74,7 +74,7 @@ class Past:
         After a failover thousands of streams catch up, each on a key of its own, and cannot all decode every change.
         """
         history, skipped = self._tree.history, after
-        for block in islice(history.blocks_after(after), SEARCHED_BLOCKS) if after >= history.oldest else ():
+        for block in islice(history.log.blocks_after(after), SEARCHED_BLOCKS) if after >= history.oldest else ():
             start = block.first_after(after)
             paths = block.paths[start : block.first_after(up_to)]
             if group.path in b"".join(paths):

@@ -110,7 +110,7 @@ class OfflineTree:
             tree.zxid, tree.time_ms = zxid, now_us // US_PER_MS
             clear_roster(tree)
         if not tree.orders_writes:
-            tree.history.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
+            tree.history.log.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
 
 
 def read_stopped(path: str, *, is_fresh: bool = False) -> Tree:

@@ -41,7 +41,7 @@ class TreeMachine:
 
     @property
     def dirty_bytes(self) -> int:
-        return max(self._tree.dirty_bytes, self._tree.history.unstored_bytes // 2)  # it has each znode twice
+        return max(self._tree.dirty_bytes, self._tree.history.log.unstored_bytes // 2)  # it has each znode twice
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         self._apply_batch(first_index, commands)
@@ -49,7 +49,7 @@ class TreeMachine:
     def work_ahead(self) -> None:
         """Pack the history, which is a fifth of the cost of applying a write."""
         if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced
-            self._tree.history.pack_ahead()
+            self._tree.history.log.pack_ahead()
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
         """Of all tables that of the znodes is the one that takes long. It is left to `load` if both do not fit."""

@@ -154,7 +154,7 @@ class TreeMetrics:
         yield gauge("tree_memory_limit_bytes", limit_bytes, "bytes", "What the smallest voter has for it", PARENT)
         yield gauge("tree_memory_limit_member", memory.smallest_voter(tree), "", "That voter; -1 for none", PARENT)
         yield gauge("feature_level", int(tree.level), "", "The feature level of the cluster", PARENT)
-        yield gauge("history_bytes", tree.history.size_bytes, "bytes", "Size of the history", PARENT)
+        yield gauge("history_bytes", tree.history.log.size_bytes, "bytes", "Size of the history", PARENT)
         yield gauge("history_oldest_revision", tree.history.oldest, "revision", "The oldest that can be read", PARENT)
 
     @property

@@ -152,7 +152,7 @@ def create_node(
         tree.replace_acl(path, acl)
     if is_container or ttl_ms is not None:
         tree.replace_kind(path, CONTAINER if ttl_ms is None else ttl_ms)
-    tree.history.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end, tree.author, None))
+    tree.history.log.add((zxid, time_ms, _NODE_CREATED, path, b"", node, acl, parent_end, tree.author, None))
     tree.events.append((_NODE_CREATED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if tree.quotas:

@@ -93,7 +93,7 @@ def remove_node(tree: Tree, path: bytes) -> None:
         tree.replace_created(path, None)
     if (kind := tree.kinds.get(path)) is not None:
         tree.replace_kind(path, None)
-    tree.history.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end, tree.author, kind))
+    tree.history.log.add((zxid, tree.time_ms, _NODE_DELETED, path, node, b"", acl, parent_end, tree.author, kind))
     tree.events.append((_NODE_DELETED, path, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:

@@ -44,7 +44,7 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
 def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
     """Newest first, so that the history simply begins later if a stored segment is dropped before it is read."""
     history = tree.history
-    segments, blocks = history.kept()
+    segments, blocks = history.log.kept()
 
     def rows() -> Iterator[Row]:
         room_bytes = limit_bytes
@@ -53,8 +53,8 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
             yield TAIL, key, bytes(data)
         for segment in reversed(segments):
             room_bytes -= segment.size_bytes
-            stored = history.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
-            directory = stored and history.read_stored(DIRECTORIES, segment.key, _WHOLE)
+            stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
+            directory = stored and history.log.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
                 yield tables.META, tables.HISTORY_OLDEST, LONG.pack(segment.last_revision)
                 yield tables.META, tables.HISTORY_TIME, LONG.pack(segment.last_time_ms)

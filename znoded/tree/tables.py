@@ -97,13 +97,13 @@ def mark_all_dirty(tree: Tree) -> None:
 
 def take_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
     """The new values of everything in `dirty`, the history that is not stored yet, and `meta`."""
-    return {**_state_changes(tree, dirty), **tree.history.take(tree.time_ms), META: meta_of(tree)}
+    return {**_state_changes(tree, dirty), **tree.history.log.take(tree.time_ms), META: meta_of(tree)}
 
 
 def take_everything(tree: Tree) -> dict[bytes, Changed]:
     """All tables, for an empty checkpoint. The history begins anew, since most of it was in the old one only."""
     mark_all_dirty(tree)
-    tree.history.reset(tree.zxid)
+    tree.history.log.reset(tree.zxid)
     return tree.take_changes()
 
 
@@ -152,7 +152,7 @@ def meta_of(tree: Tree) -> Changed:
         b"options": tree.options.encode(),
         b"session_numbers": _encode_numbers(tree.session_numbers),
         HISTORY_OLDEST: LONG.pack(tree.history.oldest),
-        HISTORY_TIME: LONG.pack(tree.history.dropped_time_ms) if tree.level >= Level.HEALING else None,
+        HISTORY_TIME: LONG.pack(tree.history.log.dropped_time_ms) if tree.level >= Level.HEALING else None,
         b"roster": tree.roster,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
@@ -200,7 +200,7 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
     dirty.acls = {**changes[ACLS], **dirty.acls}
     dirty.kinds = {**changes[KINDS], **dirty.kinds}
     dirty.sessions.update(LONG.unpack(key)[0] for key in changes[SESSIONS])
-    tree.history.restore()
+    tree.history.log.restore()
     items = chain.from_iterable(values.items() for values in changes.values())
     tree.dirty_bytes += sum(len(key) + len(value or b"") for key, value in items)
 
@@ -237,8 +237,10 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
     tree.alarms = alarms.decode(meta[b"alarms"]) if b"alarms" in meta else {}
-    tree.history.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
-    tree.history.dropped_time_ms = tree.history.dropped_time_ms or LONG.unpack(meta.get(HISTORY_TIME, bytes(8)))[0]
+    tree.history.log.load(read_table, LONG.unpack(meta[HISTORY_OLDEST])[0])
+    tree.history.log.dropped_time_ms = (
+        tree.history.log.dropped_time_ms or LONG.unpack(meta.get(HISTORY_TIME, bytes(8)))[0]
+    )
     tree.history.acl_changed(tree.zxid)  # maybe
     tree.dirty_bytes = 0
     _find_children_and_owners(tree)

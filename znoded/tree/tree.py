@@ -137,7 +137,7 @@ class Tree:
         self.refusals: Counter[str] = Counter()
         #: By the name of a top-level znode, those that it saw refused by a hard quota; not replicated.
         self.quota_refusals: Counter[bytes] = Counter()
-        self.history = History(self, options.history_bytes, options.history_retention_ms, pulse, read_stored)
+        self.history = History(self, read_stored)
         #: The events of what was applied, in firing order; whoever delivers them clears the list.
         self.events: list[Event] = []
         #: The zxid of the last command applied, and its time.
@@ -449,7 +449,7 @@ class Tree:
         """For a tree without a checkpoint: what `take_changes` gives of the history. Other changes are forgotten."""
         self.dirty = tables.Dirty()
         self.dirty_bytes = 0
-        return self.history.take(self.time_ms)
+        return self.history.log.take(self.time_ms)
 
     def restore_changes(self, changes: tables.Changes) -> None:
         """What was taken could not be stored: it belongs to the next checkpoint, with the values it has by then."""

@@ -50,7 +50,7 @@ class Undo:
             self._roll_back(tree)
             tree.keyspace_bytes = self.keyspace_bytes
             del tree.events[self._first_event :]
-            tree.history.forget(tree.zxid)
+            tree.history.log.forget(tree.zxid)
 
     def _roll_back(self, tree: Tree) -> None:
         """Put everything back. That it changed since the last checkpoint may stay noted."""

@@ -251,7 +251,7 @@ def test_the_history_is_kept_for_as_long_as_the_member_was_told_to() -> None:
     house.now_ms += 5 * hour_ms
     client.set(b"/a", b"later")
     store = Checkpoint()
-    house.tree.history.read_stored = store.read_stored
+    house.tree.history.log.read_stored = store.read_stored
     for _ in range(2):
         store.write(house.tree.take_changes())
     stopped = OfflineTree()
@@ -259,6 +259,6 @@ def test_the_history_is_kept_for_as_long_as_the_member_was_told_to() -> None:
     stopped.apply_batch(stopped.tree.zxid + 1, [house.log[-1]])
     store.write(stopped.take_changes())
     again = Tree(options)
-    again.history.read_stored = store.read_stored
+    again.history.log.read_stored = store.read_stored
     again.load(store.read)
     assert again.history.oldest == house.tree.history.oldest

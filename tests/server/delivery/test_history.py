@@ -37,7 +37,7 @@ def written(tmp_path: Path) -> Written:
 
 def loaded(checkpoint: Checkpoint) -> Tree:
     tree = Tree(OPTIONS)
-    tree.history.read_stored = checkpoint.get
+    tree.history.log.read_stored = checkpoint.get
     with checkpoint.reading() as read_table:
         tree.load(read_table)
     return tree
@@ -64,7 +64,7 @@ def test_a_restart_goes_on_with_it_and_with_the_log(written: Written) -> None:
     tree = loaded(Checkpoint(str(written.checkpoint.path)))
     assert 0 < tree.history.oldest <= written.house.tree.history.oldest
     oldest = written.house.tree.history.oldest
-    written.house.tree.history.read_stored = tree.history.read_stored
+    written.house.tree.history.log.read_stored = tree.history.log.read_stored
     for zxid, command in enumerate(written.house.log[begin:], stored_zxid + 1):
         tree.apply(zxid, command)
     assert_as_it_was(tree.history, written.copies)
@@ -126,7 +126,7 @@ def away(tmp_path: Path) -> tuple[House, int]:
     member, client = house.member, World().session()
     tree = member.tree
     checkpoint = Checkpoint(str(tmp_path))
-    tree.history.read_stored = checkpoint.get
+    tree.history.log.read_stored = checkpoint.get
     client.house.tree = tree
     client.house.session(client.id)
     for path in (b"/few", b"/many"):
@@ -159,16 +159,16 @@ def test_only_the_blocks_that_matter_are_read(away: tuple[House, int]) -> None:
     house, begin = away
     history = house.member.tree.history
     read = []
-    get = history.read_stored
+    get = history.log.read_stored
 
     def read_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
         read.append(table)
         return get(table, key, part)
 
-    history.read_stored = read_stored
+    history.log.read_stored = read_stored
     missed(house.client(), begin, b"/few")
     assert read.count(b"history") <= 2
-    assert read.count(b"history_paths") <= 2 * len(history._stored)
+    assert read.count(b"history_paths") <= 2 * len(history.log._stored)
 
 
 def test_a_watch_that_missed_too_much_is_told_what_there_is_now(
@@ -183,7 +183,7 @@ def test_a_watch_that_missed_too_much_is_told_what_there_is_now(
 
 def test_a_watch_is_told_what_there_is_now_when_the_disk_does_not_answer(away: tuple[House, int]) -> None:
     house, begin = away
-    house.member.tree.history.read_stored = lambda table, key, part: None
+    house.member.tree.history.log.read_stored = lambda table, key, part: None
     assert missed(house.client(), begin, b"/many") == [(-1, CHANGED, b"/many")]
 
 
@@ -204,7 +204,7 @@ def test_only_nodes_that_changed_are_looked_at_when_the_history_is_too_short(mon
     begin = house.member.state.zxid
     client.send(set_data(1, b"/a/b/set"), request(1, Op.DELETE, string(b"/a/c/gone"), i4(-1)), create(1, b"/a/d/new"))
     house.replica.commit()
-    house.member.tree.history.reset(house.member.state.zxid)
+    house.member.tree.history.log.reset(house.member.state.zxid)
     expected = {b"/a/b/set": CHANGED, b"/a/c": CHANGED, b"/a/d": CHANGED, b"/a/d/new": CREATED}
     assert sorted(missed(client, begin, b"/a")) == sorted((-1, kind, path) for path, kind in expected.items())
     assert sorted(looked_at) == sorted([b"/a", *expected])
@@ -216,7 +216,7 @@ def test_the_words_tell_how_much_is_kept(away: tuple[House, int]) -> None:
     client.connection.dataReceived(b"mntr")
     lines = dict(line.split("\t") for line in client.transport.value().decode().splitlines())
     history = house.member.tree.history
-    assert int(lines["zk_history_bytes"]) == history.size_bytes > 100_000
+    assert int(lines["zk_history_bytes"]) == history.log.size_bytes > 100_000
     assert int(lines["zk_history_oldest_revision"]) == history.oldest
 
 
@@ -229,7 +229,7 @@ FOLDERS, NAMES = (b"/a", b"/b"), (b"x", b"y")
 @pytest.mark.parametrize("seed", range(20))
 def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: int) -> None:
     house, choose = House(), random.Random(seed)
-    house.member.tree.history.block_changes = choose.choice((1, 5, 256))
+    house.member.tree.history.log.block_changes = choose.choice((1, 5, 256))
     writer = house.client()
     writer.connection.add_identities((ANN, SUPER))
     persistent, recursive = (b"/", b"/a", b"/a/x", b"/b/y"), (b"/b",)

@@ -21,7 +21,7 @@ class Written:
         path.mkdir()
         self.house = World(OPTIONS)
         self.checkpoint = Checkpoint(str(path))
-        self.house.tree.history.read_stored = self.checkpoint.get
+        self.house.tree.history.log.read_stored = self.checkpoint.get
         self.copies: dict[int, dict[bytes, bytes]] = {}
         self.client = self.house.session()
         self.random = random.Random(4)

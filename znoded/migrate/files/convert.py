@@ -44,7 +44,7 @@ def to_tree(state: ZooKeeperState) -> Tree:
         state.set_acl(CONFIG, tree.acls[CONFIG])
     state.add(CONFIG, _NEW_CONFIG)
     tree.zxid, tree.time_ms = state.zxid, state.time_ms
-    tree.history.load(lambda _table: (), state.zxid)
+    tree.history.log.load(lambda _table: (), state.zxid)
     for session_id, timeout_ms in state.sessions.items():
         tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), attach=0)
     for member, number in sorted(map(split_id, (*state.sessions, *state.ended_sessions.values()))):

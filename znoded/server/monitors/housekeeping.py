@@ -46,7 +46,7 @@ class Housekeeping:
         self._ages: Ages
         self._next_sweep_step: IDelayedCall | None = None
         self._wall_offset_ms = 0  # from the monotonic clock, at the start
-        state.tree.history.aged_revision = -1  # no age is known before `start`
+        state.tree.history.log.aged_revision = -1  # no age is known before `start`
         tree = state.config.tree
         self._timers = (
             (LoopingCall(self._end_delays), DELAYS_LOOK_S),
@@ -88,7 +88,7 @@ class Housekeeping:
         now_ms = state.monotonic_ms()
         ages.sample(state.tree.zxid, now_ms)
         aged = ages.newest_older_than(state.config.history.retention_ms, now_ms)
-        state.tree.history.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
+        state.tree.history.log.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
 
     def _sweep(self) -> None:
         """Begin a round, unless the last one goes on."""

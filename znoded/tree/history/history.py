@@ -8,7 +8,7 @@ and what it is now if there was none.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace, merge
 from itertools import chain, groupby
 from operator import attrgetter
@@ -18,7 +18,7 @@ from znoded.feature_level import Level
 from znoded.jute.ops import Perm
 from znoded.tree.acl import Acls, Identities, allowed
 from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
-from znoded.tree.history.search import HistorySearch
+from znoded.tree.history.log import HistoryLog
 from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import mzxid_of, pzxid_of
@@ -113,23 +113,34 @@ class _Unsorted(Exception):
         self.parent = parent
 
 
-class History(HistorySearch):
-    """The history of one tree. All its methods may raise Unreadable, when the checkpoint cannot be read for now."""
+class History:
+    """The past of one tree. Its methods raise Unreadable while the checkpoint cannot be read."""
 
-    def __init__(
-        self, tree: Tree, limit_bytes: int, retention_ms: int, pulse: Callable[[], None], read_stored: ReadStored
-    ) -> None:
-        super().__init__(limit_bytes, retention_ms, pulse, read_stored, lambda: tree.level >= Level.HEALING)
-        self._tree = tree
-        self.memory_bytes = tree.options.history_memory_bytes
+    __slots__ = ("_tree", "last_acl_revision", "log")
+
+    def __init__(self, tree: Tree, read_stored: ReadStored) -> None:
+        self._tree, options = tree, tree.options
+        self.log = HistoryLog(
+            options.history_bytes,
+            options.history_retention_ms,
+            tree.pulse,
+            read_stored,
+            lambda: tree.level >= Level.HEALING,
+        )
+        self.log.memory_bytes = options.history_memory_bytes
         #: No ACL has changed after this revision.
         self.last_acl_revision = 0
 
+    @property
+    def oldest(self) -> int:
+        """The lowest revision that can be read."""
+        return self.log.oldest
+
     def record(self, kind: int, path: bytes, before: bytes, after: bytes, acl: Acls | None, end: bytes = b"") -> None:
-        """Add a change of the command that is being applied, see Record. The common writes call `add` themselves."""
+        """Add a change of the command that is being applied, see Record. The common writes call `log.add`."""
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
-        self.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
+        self.log.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
 
     def acl_changed(self, revision: int) -> None:
         """An ACL changed: the zxids in a Stat do not tell."""
@@ -139,14 +150,14 @@ class History(HistorySearch):
 
     def oldest_time_ms(self) -> int:
         """Since when the tree is known."""
-        first = next(self.blocks_after(self.oldest), None)
+        first = next(self.log.blocks_after(self.oldest), None)
         if first is None:
-            return self.dropped_time_ms or self._tree.time_ms
-        return min(self.dropped_time_ms or first.time_ms(0), first.time_ms(0))
+            return self.log.dropped_time_ms or self._tree.time_ms
+        return min(self.log.dropped_time_ms or first.time_ms(0), first.time_ms(0))
 
     def revision_at(self, time_ms: int) -> int:
         """The revision just before the first change that was made after `time_ms`, which is not too old."""
-        for block in self.blocks_after(self.revision_before(time_ms)):
+        for block in self.log.blocks_after(self.log.revision_before(time_ms)):
             for place, revision in enumerate(block.revisions):
                 if block.time_ms(place) > time_ms:
                     return max(self.oldest, revision - 1)
@@ -160,7 +171,7 @@ class History(HistorySearch):
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
             return self.present(path, live)
-        return self._taken_back(path, revision, self.touches_of(path, revision))
+        return self._taken_back(path, revision, self.log.touches_of(path, revision))
 
     def present(self, path: bytes, node: bytes) -> PastNode:
         """A znode with the ACL and the kind that its path has now."""
@@ -185,7 +196,7 @@ class History(HistorySearch):
         for touch in touches:
             if end and touch.how == OF_CHILDREN:
                 continue
-            block = self.block(touch.key)
+            block = self.log.block(touch.key)
             start = block.first_after(revision)
             own = block.own(path, start)
             if not end:
@@ -241,9 +252,9 @@ class History(HistorySearch):
     ) -> Iterator[Touch]:
         """Each path of the range that is there now, and each that was touched after `revision`, sorted by path."""
         low = start_after + b"\0" if start_after else b""
-        exact = self.touches(max(low, prefix), prefix + b"\0", revision)
+        exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
-        descendants = self.touches(max(low, below + b"/\0"), below + _BEHIND_SLASH, revision)
+        descendants = self.log.touches(max(low, below + b"/\0"), below + _BEHIND_SLASH, revision)
         touches = [chain(*pair) for pair in zip(exact, descendants, strict=True)]
         return merge(self._live(prefix, low, sorted_children), *touches, key=attrgetter("path"))
 
@@ -298,7 +309,7 @@ class History(HistorySearch):
         self._check(up_to)
         changes: list[Change] = []
         size_bytes = 0
-        for block in self.blocks_after(after):
+        for block in self.log.blocks_after(after):
             for place in range(block.first_after(after), block.first_after(up_to)):
                 is_enough = len(changes) >= limit or size_bytes >= CHANGES_BYTES
                 if is_enough and block.revisions[place] != changes[-1].revision:
@@ -315,12 +326,12 @@ class History(HistorySearch):
 
         None if more than LOOK_BACK_BYTES would have to be looked through. Raises Unreadable, also while it is iterated.
         """
-        keys = self.blocks_about([parent], revision, LOOK_BACK_BYTES)
+        keys = self.log.blocks_about([parent], revision, LOOK_BACK_BYTES)
         if keys is None:
             return None
         return (
             Deletion(block.paths[place], block.before(place), block.time_ms(place))
-            for block in map(self.block, reversed(keys))
+            for block in map(self.log.block, reversed(keys))
             for place in reversed(range(block.first_after(revision), len(block.kinds)))
             if block.kinds[place] == DELETED and parent_of(block.paths[place]) == parent
         )
@@ -338,14 +349,14 @@ class History(HistorySearch):
         acls = {path: self._tree.acls.get(path) for path in paths}
         events: list[tuple[int, int, bytes, bool | None]] = []
         try:
-            keys = self.blocks_about(paths, revision, CATCH_UP_BYTES)
+            keys = self.log.blocks_about(paths, revision, CATCH_UP_BYTES)
             if keys is None:
                 return None
             # Backwards, since a change tells which ACL its znode had before.
             for key in reversed(keys):
-                self.pulse()
+                self.log.pulse()
                 might_read = _Verdicts(identities)
-                for revision_of, event_type, path, acl in self.block(key).events(revision, acls):
+                for revision_of, event_type, path, acl in self.log.block(key).events(revision, acls):
                     verdict = self._tree.roles_let_read(path, identities) and (acl is None or might_read.by(acl))
                     events.append((revision_of, event_type, path, verdict))
         except Unreadable:

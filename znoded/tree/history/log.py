@@ -1,4 +1,4 @@
-"""Keeping the changes: recorded at the end, packed into blocks, gathered into segments, dropped when they are old.
+"""The history's storage: changes are packed into blocks, gathered into segments, searched, and dropped when old.
 
 What is newer than the last checkpoint but one is in memory, older segments are in the checkpoint only:
 
@@ -8,9 +8,11 @@ What is newer than the last checkpoint but one is in memory, older segments are 
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice, pairwise
+from bisect import bisect_right
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import chain, islice, pairwise, takewhile
+from operator import attrgetter
 from typing import NamedTuple
 
 from znoded.tree.history.block import SEPARATOR, Block, PackedBlock, Record
@@ -25,6 +27,8 @@ from znoded.tree.history.segment import (
     SEGMENTS,
     ReadStored,
     Segment,
+    Touch,
+    Unreadable,
     block_key,
     decode_segment,
     ends_of,
@@ -43,13 +47,20 @@ TAIL = b"history_tail"
 #: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
-#: So much of a block is worth packing when there is time to spare. The rest is room for a crowd's next batch, so that
+#: So much of a block is worth packing when there is time to spare. The rest is room for the next large batch, so that
 #: `pack_ahead` mostly comes first.
 AHEAD_SHARE = 2 / 3
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
 LAST_REVISION = (1 << 63) - 1
+#: Unpacked blocks that are kept for the next reader: neighbours are asked for together.
+UNPACKED_BLOCKS = 16
+MAX_UNPACKED_BYTES = 4 * BLOCK_BYTES
+#: With more paths than this to look for, all blocks are read rather than searched for each of them.
+SEARCHED_PATHS = 16
+#: Stands for the key of the changes that are in no block yet.
+NEWEST = b""
 
 
 class TailBlock(NamedTuple):
@@ -137,6 +148,9 @@ class HistoryLog:
         self._sealed_in_flight = self._unstored_in_flight = 0
         self._dropped_in_flight: list[Segment] = []
         self._deleted_in_flight: list[bytes] = []
+        # For the next search.
+        self._unpacked: OrderedDict[bytes, Block] = OrderedDict()
+        self._newest_block: Block | None = None
 
     # ---- recording
 
@@ -168,7 +182,7 @@ class HistoryLog:
         for key, block in self._newest_blocks():
             self._append(key, block.pack(self.keeps_authors()), block)
         self._newest.clear()
-        self._newest_bytes = 0
+        self._newest_bytes, self._newest_block = 0, None
         self.compact()
 
     def _newest_blocks(self) -> Iterator[tuple[bytes, Block]]:
@@ -335,6 +349,139 @@ class HistoryLog:
                     taken[key] = block.pack(self.keeps_authors())
         self._deleted_in_flight = [key for key in keys if key not in self._tail_keys]
         return taken | dict.fromkeys(self._deleted_in_flight)
+
+    # ---- searching: each method may give more than was asked for, and raises Unreadable if the checkpoint fails
+
+    def blocks_after(self, revision: int) -> Iterator[Block]:
+        """The blocks that may hold changes after `revision`, in order."""
+        for segment in self._stored_after(revision):
+            for key in segment.keys_after(revision):
+                yield self._stored_block(key)
+        for block in self._tail_after(revision):
+            yield self._unpacked.get(block.key) or self._unpack(block.key, block.data)
+        if self._newest:
+            yield self._of_newest()
+
+    def revision_before(self, time_ms: int) -> int:
+        """A revision that no change made after `time_ms` precedes, and that few earlier changes follow."""
+        ends = takewhile(lambda end: end.last_time_ms <= time_ms, chain[Segment | TailBlock](self._stored, self._tail))
+        return max((end.last_revision for end in ends), default=self.oldest)
+
+    def touches_of(self, path: bytes, revision: int) -> Iterator[Touch]:
+        """How `path` is touched after `revision`, and maybe before, in order."""
+        for segment in self._stored_after(revision):
+            yield from segment.touches_of(path, self.read_stored)
+        needle = SEPARATOR + path + SEPARATOR
+        for block in self._tail_after(revision):
+            if needle in block.touched:
+                yield Touch(path, block.key, CHANGED)
+        if self._newest:
+            yield Touch(path, NEWEST, CHANGED)
+
+    def blocks_about(self, paths: Collection[bytes], revision: int, max_bytes: int) -> list[bytes] | None:
+        """The keys of the blocks that touch `paths` or what is below after `revision`; None if they are too large."""
+        searched = [path.rstrip(b"/") for path in paths] if len(paths) <= SEARCHED_PATHS else [b""]
+        found: list[bytes] = []
+        size_bytes = 0
+        for segment in self._stored_after(revision):
+            keys = segment.keys_after(revision)
+            about = set().union(*(segment.blocks_about(path, self.read_stored) for path in searched))
+            found += [key for key in keys if key in about]
+            size_bytes += segment.size_bytes * len(about) // len(segment.keys)
+            if size_bytes > max_bytes:
+                return None
+        needles = [needle for path in searched for needle in (SEPARATOR + path + SEPARATOR, SEPARATOR + path + b"/")]
+        for block in self._tail_after(revision):
+            if any(needle in block.touched for needle in needles):
+                found.append(block.key)
+                size_bytes += len(block.checksummed)
+        if self._newest:
+            found.append(NEWEST)
+        return found if size_bytes <= max_bytes else None
+
+    def newest_first(self, path: bytes, before: int) -> Iterator[Block | None]:
+        """The blocks that may touch `path` or what is below it before a revision. None comes after each search.
+
+        Others may have their turn between two items: it ends where the history has been dropped meanwhile.
+        """
+        below, stored, tail = path.rstrip(b"/"), list(self._stored), list(self._tail)
+        if self._newest:
+            yield self._of_newest()
+        needles = SEPARATOR + below + SEPARATOR, SEPARATOR + below + b"/"
+        for block in reversed(tail):
+            if block.last_revision > self.oldest and first_revision(block.key) < before:
+                yield self.block(block.key) if any(needle in block.touched for needle in needles) else None
+        for segment in reversed(stored):
+            if segment.last_revision > self.oldest and first_revision(segment.key) < before:
+                for key in sorted(segment.blocks_about(below, self.read_stored), reverse=True):
+                    if segment.last_revision > self.oldest and first_revision(key) < before:
+                        yield self._stored_block(key)
+                yield None
+
+    def author_at(self, revision: int) -> bytes | None:
+        """The author of a revision's changes; None if none of them is kept."""
+        for block in self.blocks_after(revision - 1):
+            if (place := block.first_after(revision - 1)) < len(block.kinds):
+                return block.author(place) if block.revisions[place] == revision else None
+        return None
+
+    def touches(self, low: bytes, high: bytes, revision: int) -> list[Iterator[Touch]]:
+        """Who of the paths from `low` on and below `high` is touched after `revision`, and maybe before.
+
+        Each of the iterators is sorted, and what it tells comes before what the next ones tell of the same path.
+        """
+        found = [segment.touches(low, high, self.read_stored) for segment in self._stored_after(revision)]
+        tail = self._tail_after(revision)
+        found += [_touches(block.touched[1:-1].split(SEPARATOR), block.key, low, high) for block in tail]
+        if self._newest:
+            found.append(_touches(chain(*self._of_newest().touched()), NEWEST, low, high))
+        return found
+
+    def block(self, key: bytes) -> Block:
+        """The block that a `Touch` names."""
+        if key == NEWEST:
+            return self._of_newest()
+        if key in self._unpacked:
+            return self._unpacked[key]
+        for block in self._tail:
+            if block.key == key:
+                return self._unpack(key, block.data)
+        return self._stored_block(key)
+
+    def _of_newest(self) -> Block:
+        """The changes that are in no block yet."""
+        block = self._newest_block
+        if block is None or (len(block.paths), block.revisions[-1]) != (len(self._newest), self._newest[-1][0]):
+            block = self._newest_block = Block(self._newest)
+        return block
+
+    def _stored_after(self, revision: int) -> list[Segment]:
+        return self._stored[bisect_right(self._stored, revision, key=attrgetter("last_revision")) :]
+
+    def _tail_after(self, revision: int) -> list[TailBlock]:
+        return [block for block in self._tail if block.last_revision > revision]
+
+    def _stored_block(self, key: bytes) -> Block:
+        if key in self._unpacked:
+            self._unpacked.move_to_end(key)
+            return self._unpacked[key]
+        number = bisect_right(self._stored, key, key=attrgetter("key"))
+        if not number:
+            raise Unreadable(f"there is no block {key.hex()} any more")
+        return self._unpack(key, self._stored[number - 1].block(key, self.read_stored))
+
+    def _unpack(self, key: bytes, data: bytes) -> Block:
+        block = PackedBlock(data)
+        if len(data) <= MAX_UNPACKED_BYTES:
+            self._unpacked[key] = block
+            if len(self._unpacked) > UNPACKED_BLOCKS:
+                self._unpacked.popitem(last=False)
+        return block
+
+
+def _touches(paths: Iterable[bytes], key: bytes, low: bytes, high: bytes) -> Iterator[Touch]:
+    # Made one by one: few of them are looked at before the slice of a range is full.
+    return (Touch(path, key, CHANGED) for path in sorted([path for path in paths if low <= path < high]))
 
 
 def _runs(records: list[Record], size_bytes: int) -> Iterator[list[Record]]:

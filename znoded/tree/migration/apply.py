@@ -149,7 +149,7 @@ class _Entry:
             tree.require_known(command)
         if tree.nodes[CONFIG] is not config:
             self._migration.own_config = None
-            tree.history.drop_all(tree.zxid)  # the change has no revision of its own
+            tree.history.log.drop_all(tree.zxid)  # the change has no revision of its own
         if HEAD.unpack_from(command)[4] == NEW_TERM:
             end_link(tree, self._migration, self._listener)
         return applied
@@ -305,7 +305,7 @@ class _Entry:
             migration.legacy_zxid, migration.digest = snapshot_zxid, None
         if migration.is_loading:
             migration.is_loading = False
-            tree.history.drop_all(tree.zxid)
+            tree.history.log.drop_all(tree.zxid)
             tree.history.acl_changed(tree.zxid)
             quota.find_quotas(tree)
             if tree.tenants is not None:

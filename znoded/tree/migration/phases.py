@@ -117,4 +117,4 @@ def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | No
     node = with_data(before, encode_buffer(own if text is None else text), tree.zxid, time_ms)
     tree.replace(CONFIG, with_version(node, version_of(before)))
     tree.events.append((int(EventType.NODE_DATA_CHANGED), CONFIG, tree.acls.get(CONFIG)))
-    tree.history.drop_all(tree.zxid)  # the change has no revision of its own
+    tree.history.log.drop_all(tree.zxid)  # the change has no revision of its own

@@ -61,7 +61,7 @@ def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
         tree.pulse()
         if path not in roots and path in tree.nodes and path not in tree.children:
             remove_node(tree, path)
-    tree.history.forget(tree.zxid)
+    tree.history.log.forget(tree.zxid)
     del tree.events[first_event:]
     for path in paths:
         if path in roots and path in tree.nodes and path not in tree.children:
