@@ -27,10 +27,13 @@ MUTANTS = [
         "where",
     ),
     Mutant(
-        "first-evidence-is-replaced", "zab_raft/replica/checkpoints/evidence.py", "if os.path.exists(first)", "if False"
+        "first-evidence-is-replaced",
+        "zab_raft/replica/checkpoints/checkpoints.py",
+        "if os.path.exists(first)",
+        "if False",
     ),
     Mutant(
-        "evidence-fills-the-disk", "zab_raft/replica/checkpoints/evidence.py", "if size_bytes > FREE", "if 0 > FREE"
+        "evidence-fills-the-disk", "zab_raft/replica/checkpoints/checkpoints.py", "if size_bytes > FREE", "if 0 > FREE"
     ),
     Mutant("proxy-ignores-the-digest", "proxy/copy.py", "if own_index == index and own != value:", "if False:"),
     Mutant("chained-proxy-gets-no-digest", "proxy/copy.py", "self._front.feed().digest_settled(index, value)", "pass"),

@@ -20,7 +20,7 @@ from znoded.server.connection import ClientConnection
 from znoded.server.requests.read_gate import ReadGate
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.bus import PeerBus
-from znoded.zab_raft.replica.sync_counts import SyncCounts
+from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
 
 OPEN_ACL = i4(1) + i4(31) + string(b"world") + string(b"anyone")

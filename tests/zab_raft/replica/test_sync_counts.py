@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from znoded.zab_raft.core.progress import Mode
-from znoded.zab_raft.replica.sync_counts import SyncCounts
+from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 
 
 def test_a_member_is_synced_from_the_log_or_from_a_snapshot_and_not_both():

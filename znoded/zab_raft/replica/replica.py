@@ -24,7 +24,7 @@ from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
-from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer
+from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer, SyncCounts
 from znoded.zab_raft.replica.checkpoints.watchdog import CheckpointWatchdog
 from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.event_log import EventLog
@@ -52,7 +52,6 @@ from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
 from znoded.zab_raft.replica.running import BUSY_LIMIT_S, signs_of_life
 from znoded.zab_raft.replica.startup.startup import MakePeers, Startup
 from znoded.zab_raft.replica.startup.state import Recovered
-from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpoint import Checkpoint, CheckpointSource
 from znoded.zab_raft.storage.checkpointer import Checkpointer, checkpoint_pool

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Generator
 from typing import Any
 
@@ -12,7 +13,6 @@ from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.replica.checkpoints.evidence import keep_evidence
 from znoded.zab_raft.replica.driver import Lifecycle
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.leadership.health import DiskMonitor
@@ -23,6 +23,12 @@ from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer, Increment
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log_thread import LogThread
+from znoded.zab_raft.storage.seed import copy_checkpoint
+
+
+EVIDENCE_FOLDER = "diverged"
+#: The repair needs room for the old checkpoint and for the leader's.
+FREE_SPACE_SHARE = 1 / 4
 
 
 class Checkpoints:
@@ -127,3 +133,27 @@ class Checkpoints:
 
     def _advances(self, progress: Progress) -> bool:
         return progress.idle_ticks < self._node.raft.options.snapshot_ticks
+
+
+def keep_evidence(directory: DataDirectory, store: Checkpoint) -> str:
+    """Copy a diverged state to `DATA/diverged/`, where the repair leaves it alone. Blocks.
+
+    The first copy, which is closest to the cause, and the latest are kept. Returns a sentence for the operator: where
+    the copy is, or why there is none.
+    """
+    folder = os.path.join(directory.path, EVIDENCE_FOLDER)
+    first, latest, partial = (os.path.join(folder, name) for name in ("first", "latest", "partial"))
+    path = latest if os.path.exists(first) else first
+    try:
+        directory.files.make_directory(folder)
+        shutil.rmtree(partial, ignore_errors=True)
+        size_bytes = store.used_bytes()
+        if size_bytes > FREE_SPACE_SHARE * shutil.disk_usage(folder).free:
+            return f"its state is not kept: {size_bytes} bytes are more than a quarter of the free disk space"
+        shutil.rmtree(path, ignore_errors=True)
+        copy_checkpoint(directory, store, partial)
+        directory.files.rename(partial, path)
+        directory.files.sync_directory(folder)
+    except (CheckpointFailed, OSError) as error:
+        return f"its state is not kept: {error}"
+    return f"its state is kept in {path}, which `znoded alarms compare` compares with a backup"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Mapping
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 
 from znoded.zab_raft.core.messages import InstallSnapshot, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
-from znoded.zab_raft.core.progress import Mode
+from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
@@ -21,13 +21,43 @@ from znoded.zab_raft.replica.loop.log_writer import Arrival, WriteQueue
 from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
 from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
-from znoded.zab_raft.replica.sync_counts import SyncCounts
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Restart
 from znoded.zab_raft.storage.log_thread import LogThread
 
 _log = Logger()
+
+
+class SyncCounts:
+    """As in ZooKeeper, a member is synced once for each term and each connection, even if it lacks nothing."""
+
+    def __init__(self) -> None:
+        self.from_log = 0
+        self.from_snapshot = 0
+        self._term = 0
+        self._counted: set[int] = set()  # raft ids
+
+    def connected(self, raft_id: int) -> None:
+        """There is a new connection to this member."""
+        self._counted.discard(raft_id)
+
+    def snapshot_started(self, term: int, raft_id: int) -> None:
+        self.from_snapshot += 1
+        self._counted_in(term).add(raft_id)
+
+    def tick(self, term: int, others: Mapping[int, Progress], is_connected: Callable[[int], bool]) -> None:
+        """At the leader: count the members whose logs were found to match since the last tick."""
+        counted = self._counted_in(term)
+        for raft_id, progress in others.items():
+            if raft_id not in counted and progress.mode is Mode.REPLICATE and is_connected(raft_id):
+                counted.add(raft_id)
+                self.from_log += 1
+
+    def _counted_in(self, term: int) -> set[int]:
+        if term != self._term:
+            self._term, self._counted = term, set()
+        return self._counted
 
 
 class SnapshotTransfer:
