@@ -25,6 +25,15 @@ MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["atomic_file"] = {"platforms"}
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
+#: The folders of tests/ that belong to no single package.
+OTHER_TEST_FOLDERS = {
+    "support",  # shared helpers
+    "simulation", "model", "mutants", "replay",  # methods that cover several packages
+    "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
+    "consumers", "interop", "kubernetes", "platforms", "upgrade",  # other programs, systems and releases
+    "bench", "docs", "examples",  # the repository's other folders
+}  # fmt: skip
+
 PURE_PACKAGES = {"jute", "tree", "watches"}
 IMPURE_MODULES = {
     "asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "random", "secrets", "select",
@@ -138,6 +147,25 @@ def test_a_pure_package_touches_nothing_outside_its_arguments() -> None:
         yield from IMPURE_BUILTINS & {node.id for node in nodes_of(path) if isinstance(node, ast.Name)}
 
     assert not findings([path for path in SOURCES if package_of(path) in PURE_PACKAGES], impurities)
+
+
+def test_each_package_has_a_folder_of_tests_and_other_folders_are_listed() -> None:
+    def packages_in(folder):
+        return {path.parent.name for path in folder.glob("*/*.py")}
+
+    assert packages_in(ROOT / "tests") == packages_in(PACKAGE) | OTHER_TEST_FOLDERS
+
+
+def test_no_file_imports_a_test_file() -> None:
+    """What test files share belongs in a helper module. A module's name in a string counts: a subprocess imports it."""
+    test_files = [path for path in OTHER_SOURCES if path.name.startswith(("test_", "check_"))]
+    test_modules = {".".join(path.relative_to(ROOT).with_suffix("").parts) for path in test_files}
+
+    def imported_test_modules(path):
+        names = " ".join(imports_of(path)) + " " + path.read_text()
+        return test_modules.intersection(re.findall(r"\btests(?:\.\w+)*?\.(?:test|check)_\w+", names))
+
+    assert not findings(OTHER_SOURCES, imported_test_modules)
 
 
 def test_a_source_file_says_what_it_is() -> None:
