@@ -25,7 +25,6 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.seed import copy_checkpoint
 
-
 EVIDENCE_FOLDER = "diverged"
 #: The repair needs room for the old checkpoint and for the leader's.
 FREE_SPACE_SHARE = 1 / 4
