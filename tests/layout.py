@@ -9,7 +9,18 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {"addresses", "backoff", "atomic_file", "forks", "multiplex", "platforms", "input_files", "units", "volume"},
+    {
+        "addresses",
+        "word_client",
+        "backoff",
+        "atomic_file",
+        "forks",
+        "multiplex",
+        "platforms",
+        "input_files",
+        "units",
+        "volume",
+    },
     {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 import subprocess
 import sys
 import time
@@ -23,6 +22,7 @@ from tests.interop.conftest import Parts
 from tests.support.server_process import ROOT, TWISTD, free_port
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
+from znoded.word_client import ask_word
 
 STATES = ("standalone", "leader", "follower", "no quorum")
 DEADLINE_S = 120
@@ -73,9 +73,7 @@ class Node:
         )
 
     def word(self, word: str) -> str:
-        with socket.create_connection(("127.0.0.1", self.port), timeout=30) as connection:
-            connection.sendall(word.encode())
-            return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
+        return ask_word(("127.0.0.1", self.port), word.encode(), 30)
 
     def get(self, path: str) -> str:
         with urlopen(f"http://127.0.0.1:{self.admin_port}/commands{path}", timeout=30) as answer:

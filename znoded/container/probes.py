@@ -8,16 +8,15 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 import zlib
 from contextlib import suppress
 from typing import NamedTuple
 
 from znoded.container import ContainerError
 from znoded.volume import CATCHING_UP_FILE
+from znoded.word_client import ask_word
 
 TIMEOUT_S = 4
-ANSWER_BYTES_MOST = 1 << 16
 _RECORD = "listeners.json"
 
 
@@ -65,9 +64,7 @@ def _recorded() -> Listeners:
 def _ask(host: str, port: int, request: bytes) -> str:
     """The answer up to the close. An empty request only connects."""
     try:
-        with socket.create_connection((host, port), TIMEOUT_S) as connection, connection.makefile("rb") as answer:
-            connection.sendall(request)
-            return answer.read(ANSWER_BYTES_MOST if request else 0).decode(errors="replace")
+        return ask_word((host, port), request, TIMEOUT_S)
     except OSError as error:
         raise ContainerError(f"no answer from {host}:{port}: {error.strerror or error}") from error
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import http.client
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -23,6 +22,7 @@ from znoded.testing.api_address import ApiAddress, api_address
 from znoded.testing.control import module_command, send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.reaper import spawn
+from znoded.word_client import ask_word, mode_in
 
 START_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 30.0
@@ -185,12 +185,9 @@ class Process:
     def mode(self) -> str:
         """`leader`, `follower`, `observer` or `standalone`; empty when it does not say."""
         try:
-            with socket.create_connection((HOST, self.port), timeout=PROBE_TIMEOUT_S) as connection:
-                connection.sendall(b"srvr")
-                answer = b"".join(iter(lambda: connection.recv(4096), b""))
+            return mode_in(ask_word((HOST, self.port), b"srvr", PROBE_TIMEOUT_S))
         except (TimeoutError, ConnectionError):
             return ""
-        return "".join(re.findall(r"^Mode: (.*)$", answer.decode(), re.MULTILINE))
 
     def stop(self) -> int | None:
         """Shut it down with SIGTERM. The data stays. Returns the exit status, or None if it was stopped already."""

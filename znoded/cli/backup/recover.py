@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import pwd
-import re
 import socket
 import sys
 import time
@@ -24,6 +23,7 @@ from znoded import __version__
 from znoded.addresses import Address
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.commands import HEAD, HEAD_BYTES
+from znoded.word_client import ask_word, mode_in
 from znoded.zab_raft.errors import DirectoryError, StorageError
 from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
@@ -32,8 +32,6 @@ from znoded.zab_raft.replica.recovery.repair import read_repair
 
 #: More than the second after which a lost packet of a connection is sent again.
 TIMEOUT_S = 3.0
-ANSWER_BYTES_MOST = 1 << 14
-_MODE = re.compile(rb"^Mode: (\S+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +69,7 @@ def look_for(member: Member) -> Sign | None:
 
 def _listens(address: str) -> bool:
     try:
-        _connected(address).close()
+        ask_word(Address.parse(address), b"", TIMEOUT_S)
     except OSError:
         return False
     return True
@@ -79,18 +77,9 @@ def _listens(address: str) -> bool:
 
 def _mode(address: str) -> str:
     """What the word `srvr` tells; empty if nobody knows it there."""
-    with suppress(OSError), _connected(address) as connection:
-        connection.sendall(b"srvr")
-        answer = b""
-        while len(answer) < ANSWER_BYTES_MOST and (part := connection.recv(4096)):
-            answer += part
-        if match := _MODE.search(answer):
-            return match[1].decode(errors="replace")
+    with suppress(OSError):
+        return mode_in(ask_word(Address.parse(address), b"srvr", TIMEOUT_S))
     return ""
-
-
-def _connected(address: str) -> socket.socket:
-    return socket.create_connection(Address.parse(address), TIMEOUT_S)
 
 
 MS_PER_S = 1000

@@ -14,9 +14,9 @@ import click
 from znoded.cli.cluster.cluster_view import membership_of
 from znoded.cli.cluster.rebalance_plan import Load, Plan, excess, shares
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
-from znoded.cli.connection.diagnosis import ask_word
 from znoded.cli.output import counted, json_option, print_json, print_line, print_table, warn
 from znoded.cli.seconds import Seconds
+from znoded.word_client import ask_word
 
 RATE_MOST = 500
 #: Longer than a member waits for a read, for the other members and for the clients to come back.
@@ -222,7 +222,7 @@ class _Run:
 
 def _is_silent(address: tuple[str, int]) -> bool:
     try:
-        ask_word(address, b"ruok", None, PROBE_TIMEOUT_S)
+        ask_word(address, b"ruok", PROBE_TIMEOUT_S)
     except OSError as error:
         return not isinstance(error, ConnectionError | socket.gaierror)
     return False

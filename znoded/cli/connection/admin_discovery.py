@@ -8,9 +8,10 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, ask_word
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import address_text, session_text
+from znoded.word_client import ask_word
 
 #: The key of `envi` that has the listener's URL.
 ADMIN_KEY = "znoded.admin"
@@ -19,7 +20,7 @@ ADMIN_KEY = "znoded.admin"
 def ask_server(connection: Connection, client: Any, word: bytes) -> str:
     """Its answer to a four-letter word; empty if there is none."""
     with suppress(OSError):
-        return ask_word(client.handler.dialled, word, connection.tls_context, DIAGNOSIS_TIMEOUT_S)
+        return ask_word(client.handler.dialled, word, DIAGNOSIS_TIMEOUT_S, connection.tls_context)
     return ""
 
 

@@ -4,31 +4,16 @@ from __future__ import annotations
 
 import socket
 import ssl
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from znoded.cli.connection.kazoo_handler import CLOSED, Problems
 from znoded.cli.output import address_text, printable
+from znoded.word_client import ask_word
 
-WORD_BYTES_MOST = 1 << 26
 DIAGNOSIS_TIMEOUT_S = 2.0
 NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"
 NO_QUORUM = "it is not serving: no quorum, or it is still starting"
-
-
-def ask_word(address: tuple[str, int], word: bytes, context: ssl.SSLContext | None, timeout_s: float) -> str:
-    """A server's answer to a four-letter word. Raises OSError."""
-    deadline_s = time.monotonic() + timeout_s
-    with (
-        socket.create_connection(address, timeout_s) as plain,
-        context.wrap_socket(plain, server_hostname=address[0]) if context else plain as stream,
-    ):
-        stream.sendall(word)
-        answer = bytearray()
-        while len(answer) < WORD_BYTES_MOST and time.monotonic() < deadline_s and (part := stream.recv(1 << 16)):
-            answer += part
-    return answer.decode(errors="replace")
 
 
 def connect_causes(addresses: list[tuple[str, int]], problems: Problems, context: ssl.SSLContext | None) -> str:
@@ -49,7 +34,7 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
     """Why a port gave no service, as `seen`. A server closes a connection without a reason, but answers `srvr`."""
     answer = ""
     try:
-        answer = ask_word(address, b"srvr", context, DIAGNOSIS_TIMEOUT_S)
+        answer = ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S, context)
     except TimeoutError:
         with suppress(OSError):  # a TLS server waits for more than four bytes
             if not context and _speaks_tls(address):
@@ -65,7 +50,7 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
     if "Mode: " in answer:
         return f"{seen}, although it runs: no quorum, a connection limit, or a required login (see its log)"
     with suppress(OSError):
-        if context and ask_word(address, b"srvr", None, DIAGNOSIS_TIMEOUT_S):
+        if context and ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S):
             return "this port does not use TLS; leave out the TLS options"
         if not context and _speaks_tls(address):
             return NEEDS_TLS

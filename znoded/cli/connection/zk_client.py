@@ -23,7 +23,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
 
 from znoded.cli.completion import safe_to_offer
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, ask_word, connect_causes
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes
 from znoded.cli.connection.kazoo_handler import CLOSED, Handler, Problems
 from znoded.cli.connection.move_notices import ROOT as NOTICES
 from znoded.cli.connection.move_notices import described, is_notice
@@ -32,6 +32,7 @@ from znoded.cli.output import address_text, printable
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.tree.paths import check_path
+from znoded.word_client import ask_word
 
 T = TypeVar("T")
 Command = Callable[..., int | None]
@@ -318,7 +319,7 @@ class Connection:
 
     def word(self, address: tuple[str, int], word: bytes) -> str:
         """A server's answer to a four-letter word. Raises OSError."""
-        return ask_word(address, word, self.tls_context, self.timeout_s)
+        return ask_word(address, word, self.timeout_s, self.tls_context)
 
 
 def _close(client: Any) -> None:

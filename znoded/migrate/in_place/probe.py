@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 import struct
 from contextlib import suppress
@@ -17,9 +16,9 @@ from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.steps import Listens
 from znoded.net.tls.contexts import make_contexts
 from znoded.status.process import release_text
+from znoded.word_client import answer_parts, mode_in
 
 TIMEOUT_S = 3
-MAX_ANSWER_BYTES = 4096
 #: ZooKeeper listens, and is not in the quorum or does not answer.
 NOT_SERVING = "not serving"
 
@@ -50,24 +49,23 @@ class Probe:
 
     def _mode(self, address: str, tls: SSL.Context | None) -> str:
         answer = _srvr(address, tls)
-        if answer is None or any(release.encode() in answer for release in self._member_releases):
+        if answer is None or any(release in answer for release in self._member_releases):
             return ""
-        return found[1].decode() if (found := re.search(rb"^Mode: ([a-z-]+)", answer, re.MULTILINE)) else NOT_SERVING
+        return mode_in(answer) or NOT_SERVING
 
 
-def _srvr(address: str, tls: SSL.Context | None) -> bytes | None:
-    """None if no connection can be made."""
+def _srvr(address: str, tls: SSL.Context | None) -> str | None:
+    """What was answered before any error; None if no connection can be made."""
     try:
         connection = socket.create_connection(Address.parse(address), TIMEOUT_S)
     except OSError:
         return None
-    answer = b""
+    answer = bytearray()
     with connection, suppress(OSError, SSL.Error):
         stream = _secured(connection, tls) if tls else connection
-        stream.sendall(b"srvr")
-        while len(answer) < MAX_ANSWER_BYTES and (chunk := stream.recv(MAX_ANSWER_BYTES)):
-            answer += chunk
-    return answer
+        for part in answer_parts(stream, b"srvr", TIMEOUT_S):
+            answer += part
+    return answer.decode(errors="replace")
 
 
 def _secured(connection: socket.socket, tls: SSL.Context) -> SSL.Connection:
