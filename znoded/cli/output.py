@@ -173,8 +173,3 @@ def session_text(session_id: int) -> str | None:
 def counted(count: int, noun: str) -> str:
     """`1 znode`, `2 znodes`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
-def address_text(host: str, port: int) -> str:
-    """`HOST:PORT`, with an IPv6 address in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

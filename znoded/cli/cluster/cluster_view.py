@@ -23,7 +23,6 @@ from znoded.cli.connection.admin_client import (
 from znoded.cli.connection.diagnosis import diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED
 from znoded.cli.connection.zk_client import Command, Connection, connection_options
-from znoded.cli.output import address_text
 
 WORD_TIMEOUT_S = 3.0
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
@@ -60,7 +59,7 @@ class MemberView:
     @property
     def name(self) -> str:
         """How a message names it."""
-        return address_text(*self.address) if self.number is None and self.address else f"member {self.number}"
+        return str(Address(*self.address)) if self.number is None and self.address else f"member {self.number}"
 
     def count(self, key: str) -> int | None:
         """A whole number among its figures."""

@@ -20,6 +20,7 @@ from click.core import ParameterSource
 from kazoo.exceptions import CancelledError
 from kazoo.protocol.states import KazooState
 
+from znoded.addresses import Address
 from znoded.cli.cluster.cluster_view import ClusterView, MemberView, cluster_options, figures_of, look, required
 from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.status import TRANSFER_TIMEOUT_S
@@ -27,7 +28,6 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError, is_admin
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
 from znoded.cli.output import (
     Coloured,
-    address_text,
     counted,
     json_option,
     print_json,
@@ -234,7 +234,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
 def _with_hosts(connection: Connection, view: ClusterView) -> Connection:
     if connection.hosts:
         return connection
-    hosts = [address_text(*member.address) for member in view.members if member.address and not member.problem]
+    hosts = [str(Address(*member.address)) for member in view.members if member.address and not member.problem]
     if not hosts:
         raise click.ClickException("the members' server lines have no client addresses: give --hosts")
     return replace(connection, hosts=",".join(hosts))
@@ -243,7 +243,7 @@ def _with_hosts(connection: Connection, view: ClusterView) -> Connection:
 @contextmanager
 def _clients(connection: Connection, admin: AdminClient, root: str) -> Iterator[list[DrillClient]]:
     """A running client at each host. Their sessions and znodes are removed afterwards, whatever happens."""
-    hosts = [address_text(*address) for address in connection.addresses]
+    hosts = [str(Address(*address)) for address in connection.addresses]
     with connection.open() as client, about(root):
         _require_same_cluster(admin, client.client_id[0])
         connection.result(client.create_async(root))

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import click
 from rich.filesize import decimal
 
+from znoded.addresses import Address
 from znoded.cli.cluster.cluster_view import (
     CellView,
     ClusterView,
@@ -25,7 +26,6 @@ from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import (
     Coloured,
-    address_text,
     counted,
     is_terminal,
     json_option,
@@ -274,7 +274,7 @@ def _row(member: MemberView) -> tuple[object, ...]:
     figures, uptime_ms = member.figures, member.count("uptime")
     return (
         member.number,
-        member.address and address_text(*member.address),
+        member.address and str(Address(*member.address)),
         Coloured(_role(member), "bold" if member.mode == "leader" else ""),
         member.count("zxid"),
         member.lag_entries,
@@ -308,7 +308,7 @@ def _duration(seconds: int) -> str:
 def _fields(member: MemberView) -> dict[str, object]:
     return {
         "number": member.number,
-        "client": member.address and address_text(*member.address),
+        "client": member.address and str(Address(*member.address)),
         "role": _role(member),
         "revision": member.count("zxid"),
         "lag_entries": member.lag_entries,

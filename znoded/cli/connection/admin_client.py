@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 import click
 from click.core import ParameterSource
 
+from znoded.addresses import Address
 from znoded.cli.connection.operator_token import operator_token
-from znoded.cli.output import address_text
 
 PASSWORD_VARIABLE = "ZNODED_ADMIN_KEY_PASSWORD"
 CA_PASSWORD_VARIABLE = "ZNODED_ADMIN_CA_PASSWORD"
@@ -135,7 +135,7 @@ class AdminClient:
         """The same scheme and port at another host. A login goes there only over TLS, a token never."""
         scheme, authorization = self.url.partition(":")[0], self._headers.get("Authorization", "Bearer")
         is_sent = scheme == "https" and not authorization.startswith("Bearer")
-        address = address_text(host, self._port or (443 if scheme == "https" else 80))
+        address = str(Address(host, self._port or (443 if scheme == "https" else 80)))
         return AdminClient(f"{scheme}://{address}", authorization if is_sent else None)
 
     @contextmanager

@@ -7,10 +7,11 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
+from znoded.addresses import Address
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import address_text, session_text
+from znoded.cli.output import session_text
 from znoded.word_client import ask_word
 
 #: The key of `envi` that has the listener's URL.
@@ -46,7 +47,7 @@ def reached(url: str, client: Any) -> str:
     with suppress(ValueError):
         parts = urlsplit(url)
         if parts.port and (parts.hostname in ("0.0.0.0", "::") or (parts.hostname, host) == ("127.0.0.1", "localhost")):
-            return parts._replace(netloc=address_text(host, parts.port)).geturl()
+            return parts._replace(netloc=str(Address(host, parts.port))).geturl()
     return url
 
 

@@ -7,8 +7,9 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+from znoded.addresses import Address
 from znoded.cli.connection.kazoo_handler import CLOSED, Problems
-from znoded.cli.output import address_text, printable
+from znoded.cli.output import printable
 from znoded.word_client import ask_word
 
 DIAGNOSIS_TIMEOUT_S = 2.0
@@ -26,7 +27,7 @@ def connect_causes(addresses: list[tuple[str, int]], problems: Problems, context
     hosts: dict[str, list[str]] = {NO_QUORUM: []}
     with ThreadPoolExecutor(len(addresses)) as pool:
         for address, text in zip(addresses, pool.map(cause, addresses), strict=True):
-            hosts.setdefault(text, []).append(address_text(*address))
+            hosts.setdefault(text, []).append(str(Address(*address)))
     return printable("; ".join(f"{','.join(names)}: {text}" for text, names in hosts.items() if names))
 
 

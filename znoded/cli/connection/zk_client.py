@@ -22,13 +22,14 @@ from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
 
+from znoded.addresses import Address
 from znoded.cli.completion import safe_to_offer
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes
 from znoded.cli.connection.kazoo_handler import CLOSED, Handler, Problems
 from znoded.cli.connection.move_notices import ROOT as NOTICES
 from znoded.cli.connection.move_notices import described, is_notice
 from znoded.cli.connection.operator_token import operator_token
-from znoded.cli.output import address_text, printable
+from znoded.cli.output import printable
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.tree.paths import check_path
@@ -221,7 +222,7 @@ class Connection:
                     self.result(client.add_auth_async("operator", token))
                 except exceptions.AuthFailedError:
                     causes.append(
-                        f"{address_text(*address)} refuses the operator token: --hosts must name the member that has "
+                        f"{Address(*address)} refuses the operator token: --hosts must name the member that has "
                         "this data directory, which needs znoded 0.4"
                     )
                     continue
@@ -239,7 +240,7 @@ class Connection:
         problems = Problems(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
-        hosts = ",".join(address_text(*address) for address in addresses)
+        hosts = ",".join(str(Address(*address)) for address in addresses)
         client = KazooClient(
             hosts + self.chroot,
             timeout=self.timeout_s,

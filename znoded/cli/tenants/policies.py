@@ -13,10 +13,11 @@ import click
 from click.core import ParameterSource
 from kazoo import exceptions
 
+from znoded.addresses import Address
 from znoded.cli.connection.admin_client import admin_address_flags, admin_client, is_admin_given
 from znoded.cli.connection.move_notices import described, is_notice
 from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, pipelined
-from znoded.cli.output import address_text, json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.output import json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move
 from znoded.cli.tenants.name import name_argument
 from znoded.input_files import decode as decode_text
@@ -63,7 +64,7 @@ def _cluster_options(command: Command) -> Command:
             addresses = [(member.host, ports["client_port"])]
         elif click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE and not data_dir:
             raise click.ClickException("--admin is used only with --data-dir; policies are reached by --hosts")
-        hosts = ",".join(address_text(*address) for address in addresses)
+        hosts = ",".join(str(Address(*address)) for address in addresses)
         return command(connection=replace(connection, hosts=hosts, token_dir=data_dir), **others)
 
     return with_cluster
