@@ -12,11 +12,17 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.partitions.network import Host
 from tests.support.server_process import ROOT, TWISTD
-from znoded.testing.certificates import certificate_pem, key_pem, name, sign, write
+from znoded.testing.certificates import (
+    CA_CONSTRAINTS,
+    END_CONSTRAINTS,
+    certificate_pem,
+    issue,
+    key_pem,
+    write,
+)
 
 MEMBERS = 3
 SERVERS = MEMBERS + 1
@@ -94,9 +100,8 @@ def running_cluster(directory: Path, hosts: Sequence[Host], workers: int, tls: b
 
 def _tls_table(directory: Path, servers: Sequence[Server]) -> str:
     """One certificate for all hosts."""
-    ca_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
-    ca = sign(name("ca"), ca_key, name("ca"), ca_key, x509.BasicConstraints(True, 0))
+    ca = issue("ca", None, CA_CONSTRAINTS)
     hosts = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(each.host.ip)) for each in servers])
-    certificate = sign(name("server"), key, name("ca"), ca_key, x509.BasicConstraints(False, None), hosts)
+    certificate, key = issue("server", ca, END_CONSTRAINTS, hosts)
     own = write(directory / "server.pem", key_pem(key) + certificate_pem(certificate))
-    return f'[cell.tls]\ncertificate = "{own}"\nca = "{write(directory / "ca.crt", certificate_pem(ca))}"\n'
+    return f'[cell.tls]\ncertificate = "{own}"\nca = "{write(directory / "ca.crt", certificate_pem(ca.certificate))}"\n'

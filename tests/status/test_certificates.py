@@ -7,25 +7,19 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-
 from znoded.config import Config
 from znoded.config.schema import ApiConfig, CellConfig, CellTlsConfig
 from znoded.status.certificates import CertificateExpiry
+from znoded.testing.certificates import (
+    certificate_pem,
+    issue,
+)
 
 
 def write(path: Path, *years: int) -> None:
     """Replace a file by certificates that expire when these years begin."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name.from_rfc4514_string("CN=test")
-    pems = [
-        x509.CertificateBuilder(name, name, key.public_key(), 1, datetime(2000, 1, 1), datetime(year, 1, 1))
-        .sign(key, hashes.SHA256())
-        .public_bytes(serialization.Encoding.PEM)
-        for year in years
-    ]
+    pairs = (issue("test", None, since=datetime(2000, 1, 1), until=datetime(year, 1, 1)) for year in years)
+    pems = [certificate_pem(pair.certificate) for pair in pairs]
     path.with_suffix(".new").write_bytes(b"".join(pems))
     os.replace(path.with_suffix(".new"), path)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
@@ -12,7 +11,13 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, pkcs12
 
-from znoded.testing.certificates import certificate_pem, key_pem, name, sign, write
+from znoded.testing.certificates import (
+    LOOPBACK_NAMES,
+    certificate_pem,
+    issue,
+    key_pem,
+    write,
+)
 
 PASSWORD = "changeit"
 
@@ -39,9 +44,9 @@ class Pki:
 
     def __init__(self, directory: Path, subject: str = "ca") -> None:
         self._directory = directory
-        self._key = ec.generate_private_key(ec.SECP256R1())
-        self._name = name(subject)
-        self.certificate = sign(self._name, self._key, self._name, self._key, x509.BasicConstraints(True, None))
+        self._pair = issue(subject, None, x509.BasicConstraints(True, None))
+        self.certificate, self._key = self._pair
+        self._name = self.certificate.subject
         self.ca = write(directory / f"{subject}.crt", certificate_pem(self.certificate))
         self.crl = directory / f"{subject}.crl"
         self.crl_url = self.crl.as_uri()
@@ -49,17 +54,11 @@ class Pki:
 
     def issue(self, subject: str, days: int = 1) -> Issued:
         """For 127.0.0.1 and localhost, until `days` from now."""
-        key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-        here = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
+        now = datetime.now(UTC)
         point = x509.DistributionPoint([x509.UniformResourceIdentifier(self.crl_url)], None, None, None)
-        certificate = (
-            x509.CertificateBuilder(self._name, name(subject), key.public_key(), x509.random_serial_number())
-            .not_valid_before(now - timedelta(days=9))
-            .not_valid_after(now + timedelta(days=days))
-            .add_extension(x509.SubjectAlternativeName(here), critical=False)
-            .add_extension(x509.CRLDistributionPoints([point]), critical=False)
-            .sign(self._key, hashes.SHA256())
-        )
+        extensions = x509.SubjectAlternativeName(LOOPBACK_NAMES), x509.CRLDistributionPoints([point])
+        since, until = now - timedelta(days=9), now + timedelta(days=days)
+        certificate, key = issue(subject, self._pair, *extensions, since=since, until=until)
         pem = write(self._directory / f"{subject}.pem", key_pem(key) + certificate_pem(certificate))
         return Issued(key, certificate, pem)
 

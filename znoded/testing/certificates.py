@@ -1,16 +1,30 @@
-"""A certificate authority with one server and one client certificate, good for a day."""
+"""The certificate builder, for `znoded certs` too, and a set of certificates for a test."""
 
 from __future__ import annotations
 
-import datetime
 import ipaddress
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+
+#: So that a machine whose clock is behind accepts a new certificate.
+BACKDATED = timedelta(hours=1)
+CA_CONSTRAINTS = x509.BasicConstraints(ca=True, path_length=0)
+END_CONSTRAINTS = x509.BasicConstraints(ca=False, path_length=None)
+LOOPBACK_NAMES = (x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1")))
+
+
+class Pair(NamedTuple):
+    """A certificate with its private key."""
+
+    certificate: x509.Certificate
+    key: ec.EllipticCurvePrivateKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,54 +39,43 @@ class Certificates:
 
 
 def make_certificates(directory: Path, client_subject: x509.Name | None = None) -> Certificates:
-    """Write a fresh set below `directory`.
+    """Write a fresh set below `directory`, valid for a day.
 
     The server's is for localhost and 127.0.0.1; the client's subject is CN=client unless another one is given.
     """
-    ca_key = ec.generate_private_key(ec.SECP256R1())
-    ca_name = name("ca")
-    ca = sign(ca_name, ca_key, ca_name, ca_key, x509.BasicConstraints(ca=True, path_length=0))
-    here = x509.SubjectAlternativeName([x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-    end_entity = x509.BasicConstraints(ca=False, path_length=None)
-    server_key = ec.generate_private_key(ec.SECP256R1())
-    server = sign(name("localhost"), server_key, ca_name, ca_key, end_entity, here)
-    client_key = ec.generate_private_key(ec.SECP256R1())
-    client = sign(client_subject or name("client"), client_key, ca_name, ca_key, end_entity)
+    ca = issue("ca", None, CA_CONSTRAINTS)
+    server = issue("localhost", ca, END_CONSTRAINTS, x509.SubjectAlternativeName(LOOPBACK_NAMES))
+    client = issue(client_subject or "client", ca, END_CONSTRAINTS)
     return Certificates(
-        ca_certificate=write(directory / "ca.crt", certificate_pem(ca)),
-        server_certificate=write(directory / "server.crt", certificate_pem(server)),
-        server_key=write(directory / "server.key", key_pem(server_key)),
-        client_certificate=write(directory / "client.crt", certificate_pem(client)),
-        client_key=write(directory / "client.key", key_pem(client_key)),
+        ca_certificate=write(directory / "ca.crt", certificate_pem(ca.certificate)),
+        server_certificate=write(directory / "server.crt", certificate_pem(server.certificate)),
+        server_key=write(directory / "server.key", key_pem(server.key)),
+        client_certificate=write(directory / "client.crt", certificate_pem(client.certificate)),
+        client_key=write(directory / "client.key", key_pem(client.key)),
     )
 
 
-def name(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-
-
-def sign(
-    subject: x509.Name,
-    key: ec.EllipticCurvePrivateKey,
-    issuer: x509.Name,
-    issuer_key: ec.EllipticCurvePrivateKey,
-    constraints: x509.BasicConstraints,
+def issue(
+    subject: str | x509.Name,
+    issuer: Pair | None,
     *extensions: x509.ExtensionType,
-) -> x509.Certificate:
-    now = datetime.datetime.now(datetime.UTC)
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - datetime.timedelta(hours=1))
-        .not_valid_after(now + datetime.timedelta(days=1))
-        .add_extension(constraints, critical=True)
-    )
+    since: datetime | None = None,
+    until: datetime | None = None,
+    with_key_ids: bool = False,
+) -> Pair:
+    """A new key and its certificate, by default valid for a day. Without an issuer it is self-signed."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    if isinstance(subject, str):
+        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
+    issuer_name, issuer_key = (issuer.certificate.subject, issuer.key) if issuer else (subject, key)
+    builder = x509.CertificateBuilder(issuer_name, subject, key.public_key(), x509.random_serial_number())
+    builder = builder.not_valid_before(since or now - BACKDATED).not_valid_after(until or now + timedelta(days=1))
+    if with_key_ids:
+        own_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+        extensions += own_id, x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key())
     for extension in extensions:
-        builder = builder.add_extension(extension, critical=False)
-    return builder.sign(issuer_key, hashes.SHA256())
+        builder = builder.add_extension(extension, isinstance(extension, x509.BasicConstraints | x509.KeyUsage))
+    return Pair(builder.sign(issuer_key, hashes.SHA256()), key)
 
 
 def certificate_pem(certificate: x509.Certificate) -> bytes:

@@ -7,12 +7,11 @@ import os
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
+from cryptography.hazmat.primitives import serialization
 from OpenSSL import SSL
 
 from znoded.net.tls.contexts import TlsSettings
+from znoded.testing.certificates import Pair, issue
 
 PEM = serialization.Encoding.PEM
 BORN = datetime.datetime(2020, 1, 1)
@@ -23,24 +22,12 @@ class Authority:
     """A CA, or, below another one, whoever it vouches for."""
 
     def __init__(self, name: str | x509.Name, issuer: Authority | None = None, *hosts: str) -> None:
-        self.key = ec.generate_private_key(ec.SECP256R1())
-        if isinstance(name, str):
-            name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        signer = issuer or self
-        self.name = name
-        builder = (
-            x509.CertificateBuilder()
-            .subject_name(name)
-            .issuer_name(signer.name)
-            .public_key(self.key.public_key())
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(BORN)
-            .not_valid_after(DIES)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        )
+        extensions = [x509.BasicConstraints(ca=True, path_length=None)]
         if hosts:
-            builder = builder.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts)), critical=False)
-        self.certificate = builder.sign(signer.key, hashes.SHA256())
+            extensions.append(x509.SubjectAlternativeName(map(x509.DNSName, hosts)))
+        signer = issuer and Pair(issuer.certificate, issuer.key)
+        self.certificate, self.key = issue(name, signer, *extensions, since=BORN, until=DIES)
+        self.name = self.certificate.subject
 
     def certificate_pem(self) -> bytes:
         return self.certificate.public_bytes(PEM)

@@ -7,23 +7,29 @@ import os
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import NamedTuple
 
 import click
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from znoded.addresses import is_ip_address
 from znoded.cli.seconds import Days
 from znoded.input_files import read_pem_or_der
+from znoded.testing.certificates import (
+    CA_CONSTRAINTS,
+    END_CONSTRAINTS,
+    LOOPBACK_NAMES,
+    Pair,
+    certificate_pem,
+    issue,
+    key_pem,
+)
 
 CA = "ca"
 CA_DAYS = 3650
-#: So that a machine whose clock is behind accepts a new certificate.
-BACKDATED = timedelta(hours=1)
 CLIENT_USES = (ExtendedKeyUsageOID.CLIENT_AUTH,)
 #: A member dials the others with the certificate that it listens with.
 MEMBER_USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
@@ -33,13 +39,6 @@ END_USAGE = x509.KeyUsage(True, False, False, False, False, False, False, False,
 
 _HOST_NAME = re.compile(r"(?=.{1,253}$)(?![0-9.]+$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _CLIENT_NAME = re.compile(r"(?!ca$|member-[0-9]+$)\w[\w.-]{0,63}", re.ASCII)
-
-
-class Pair(NamedTuple):
-    """A certificate with its private key."""
-
-    certificate: x509.Certificate
-    key: ec.EllipticCurvePrivateKey
 
 
 @click.command()
@@ -85,9 +84,8 @@ def _names_of(member: str) -> list[x509.GeneralName]:
             names.append(x509.DNSName(host))
         else:
             raise click.BadParameter(f"{host!r} is not a host name or IP address without a port", param_hint="--hosts")
-    loopback = (x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1")))
-    if any(name in loopback for name in names):  # on one machine, both spellings are used
-        names.extend(loopback)
+    if any(name in LOOPBACK_NAMES for name in names):  # on one machine, both spellings are used
+        names.extend(LOOPBACK_NAMES)
     return list(dict.fromkeys(names))
 
 
@@ -100,27 +98,12 @@ def _client_name(name: str) -> str:
 
 def _issue(common_name: str, names: list[x509.GeneralName], ca: Pair | None, days: int) -> Pair:
     """A member's certificate if there are `names`, else a client's; without a `ca`, that of a new CA."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-    signer, now = ca.key if ca else key, datetime.now(UTC)
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(ca.certificate.subject if ca else subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - BACKDATED)
-        .not_valid_after(now + timedelta(days=days))
-        .add_extension(x509.BasicConstraints(ca=ca is None, path_length=None if ca else 0), critical=True)
-        .add_extension(END_USAGE if ca else CA_USAGE, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
-    )
+    extensions: list[x509.ExtensionType] = [CA_CONSTRAINTS, CA_USAGE]
     if ca:
-        builder = builder.add_extension(x509.ExtendedKeyUsage(MEMBER_USES if names else CLIENT_USES), critical=False)
+        extensions = [END_CONSTRAINTS, END_USAGE, x509.ExtendedKeyUsage(MEMBER_USES if names else CLIENT_USES)]
     if names:
-        builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    return Pair(builder.sign(signer, hashes.SHA256()), key)
+        extensions.append(x509.SubjectAlternativeName(names))
+    return issue(common_name, ca, *extensions, until=datetime.now(UTC) + timedelta(days=days), with_key_ids=True)
 
 
 def _read(directory: Path, name: str) -> Pair | None:
@@ -147,8 +130,6 @@ def _check_kept(path: Path, certificate: x509.Certificate, names: list[x509.Gene
 
 
 def _write(directory: Path, name: str, pair: Pair) -> None:
-    pem = serialization.Encoding.PEM
-    key = pair.key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    for suffix, content, mode in (("key", key, 0o600), ("crt", pair.certificate.public_bytes(pem), 0o644)):
+    for suffix, content, mode in (("key", key_pem(pair.key), 0o600), ("crt", certificate_pem(pair.certificate), 0o644)):
         with open(os.open(directory / f"{name}.{suffix}", os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
             file.write(content)
