@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 
 class ForkError(RuntimeError):
@@ -27,6 +29,19 @@ class Origin:
         """Raises ForkError in any other process."""
         if self.is_inherited:
             raise ForkError(f"{what} belongs to process {self._pid}, from which this one was forked: {remedy}")
+
+
+def disown_sockets(filenos: Iterable[Callable[[], int]]) -> None:
+    """Replace the parent's sockets, each given by its `fileno`, with dead ones.
+
+    The server must see the connection close when the parent closes it. And an event loop that closed the real socket
+    here would shut it down for the parent, or remove it from the poller that they share.
+    """
+    dead, peer = socket.socketpair()
+    with dead, peer:
+        for fileno in filenos:
+            with suppress(OSError):  # closed already
+                os.dup2(dead.fileno(), fileno(), inheritable=False)
 
 
 def after_fork(hook: Callable[[], object]) -> None:

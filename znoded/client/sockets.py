@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import select
 import socket
 import sys
 from collections.abc import Callable
 from weakref import WeakSet
 
-from znoded.forks import Origin, after_fork
+from znoded.forks import Origin, after_fork, disown_sockets
 
 #: A connection on which nothing comes for 10 s is asked whether its other end is there, three times 5 s apart. So who
 #: waits for long at a member that vanished without a word asks another one. macOS names the first TCP_KEEPALIVE.
@@ -44,20 +43,10 @@ class Descriptor:
 
 
 def drop_inherited() -> None:
-    """Replace the parent's sockets with dead ones.
-
-    The server must see the connection close when the parent closes it. And an event loop that closed the real socket
-    here would shut it down for the parent, or remove it from the poller that they share.
-    """
-    inherited = [descriptor for descriptor in _descriptors if descriptor.origin.is_inherited]
-    if not inherited:
-        return
-    dead, peer = socket.socketpair()
-    with dead, peer:
-        for descriptor in inherited:
-            _descriptors.discard(descriptor)
-            if (number := descriptor.fileno()) >= 0:
-                os.dup2(dead.fileno(), number, inheritable=False)
+    """Disown the sockets that belong to the parent process."""
+    if inherited := [descriptor for descriptor in _descriptors if descriptor.origin.is_inherited]:
+        _descriptors.difference_update(inherited)
+        disown_sockets(descriptor.fileno for descriptor in inherited)
 
 
 after_fork(drop_inherited)

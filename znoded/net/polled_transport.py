@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 log = Logger()
 
-_DONE = Failure(ConnectionDone())
+DONE = Failure(ConnectionDone())
 
 
 def filter_input(transport: Any, consume: Callable[[bytes], bytes], served: Any = None) -> None:
@@ -105,7 +105,7 @@ class PolledServer(Server):
         else:
             self.disconnecting = True
             self.stopReading()
-            cast(Any, self.reactor).callLater(0, self.connectionLost, _DONE)  # which does nothing the second time
+            cast(Any, self.reactor).callLater(0, self.connectionLost, DONE)  # which does nothing the second time
 
     def connectionLost(self, reason: Failure) -> None:
         """Keep no reference cycle: the garbage collector runs seldom."""

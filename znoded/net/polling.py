@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, cast
 
-from twisted.internet.error import ConnectionDone, ConnectionLost
+from twisted.internet.error import ConnectionLost
 from twisted.internet.interfaces import IListeningPort, IReadDescriptor
 from twisted.internet.tcp import Port
 from twisted.logger import Logger
@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from znoded.net.open_files import room_for_connections
-from znoded.net.polled_transport import PolledServer
+from znoded.net.polled_transport import DONE, PolledServer
 from znoded.net.reactor.choice import has_epoll
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
@@ -36,7 +36,6 @@ _EPOLLIN: int = getattr(select, "EPOLLIN", 0)
 
 log = Logger()
 
-_DONE = Failure(ConnectionDone())
 _LOST = Failure(ConnectionLost())
 
 
@@ -181,7 +180,7 @@ class SocketPoller:
             if data:
                 received.append((transport.served, data))
             else:
-                ended.append((transport, _DONE))
+                ended.append((transport, DONE))
         if received:
             self._serve(received)
         for transport, reason in ended:

@@ -16,7 +16,7 @@ from kazoo.client import KazooClient
 from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.forks import ForkError, Origin, after_fork
+from znoded.forks import ForkError, Origin, after_fork, disown_sockets
 
 _used: WeakSet[Any] = WeakSet()
 _inherited: WeakSet[Any] = WeakSet()
@@ -102,11 +102,7 @@ def _detach(client: Any) -> None:
     client._queue.appendleft((_CONNECTION_DROP, None))  # ends a connection that is being opened
     connection = client._connection
     connection.logger = _SILENT
-    at_end, other_end = socket.socketpair()
-    with at_end, other_end:
-        for shared in filter(None, (connection._socket, connection._read_sock, connection._write_sock)):
-            with suppress(OSError):  # closed already
-                os.dup2(at_end.fileno(), shared.fileno(), inheritable=False)
+    disown_sockets(each.fileno for each in (connection._socket, connection._read_sock, connection._write_sock) if each)
 
 
 after_fork(_detach_all)
