@@ -9,18 +9,8 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {
-        "addresses",
-        "word_client",
-        "backoff",
-        "atomic_file",
-        "forks",
-        "multiplex",
-        "platforms",
-        "input_files",
-        "units",
-        "volume",
-    },
+    {"addresses", "atomic_file", "backoff", "forks", "input_files", "multiplex", "platforms", "units", "volume",
+     "word_client"},
     {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
@@ -38,7 +28,7 @@ LAYERS = [
     {"cli"},
     {"command"},
     {"__main__", "container"},
-]
+]  # fmt: skip
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}
 

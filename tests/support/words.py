@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import socket
+from znoded.word_client import ask_word
 
 
 def word(port: int, text: str, host: str = "127.0.0.1") -> str:
-    with socket.create_connection((host, port), timeout=60) as connection:
-        connection.sendall(text.encode())
-        return b"".join(iter(lambda: connection.recv(4096), b"")).decode()
+    return ask_word((host, port), text.encode(), timeout_s=60)
