@@ -17,7 +17,14 @@ from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
-from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, INT32_MAX, NO_OWNER, STAT_BYTES, next_count
+from znoded.tree.znode import (
+    BEFORE_CHILD_FIELDS,
+    CHILD_FIELDS,
+    EMPTY_NODE_BYTES,
+    INT32_MAX,
+    NO_OWNER,
+    next_count,
+)
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -38,7 +45,6 @@ _SEQUENTIAL = frozenset(
 )
 _WITH_TTL = frozenset((int(CreateFlags.PERSISTENT_WITH_TTL), _TTL_SEQUENTIAL))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
-_EMPTY_NODE_BYTES = INT.size + STAT_BYTES
 _MOST_OVERHEAD_BYTES = memory.ZNODE_BYTES + memory.PARENT_BYTES
 _pack_int, _pack_stat = INT.pack, STAT.pack
 _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pack
@@ -116,7 +122,7 @@ def create_node(
         raise Refused(ErrorCode.QUOTA_EXCEEDED)
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
-    added_bytes = path_bytes + data_bytes + _EMPTY_NODE_BYTES
+    added_bytes = path_bytes + data_bytes + EMPTY_NODE_BYTES
     total_bytes = tree.keyspace_bytes + added_bytes
     if (
         acl is not None

@@ -14,7 +14,15 @@ from znoded.tree.paths import check_path
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
-from znoded.tree.znode import DATA_FIELDS, INT32_MAX, KEPT_WITH_DATA, STAT_BYTES, next_version, owner_of
+from znoded.tree.znode import (
+    DATA_FIELDS,
+    EMPTY_NODE_BYTES,
+    INT32_MAX,
+    KEPT_WITH_DATA,
+    STAT_BYTES,
+    next_version,
+    owner_of,
+)
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -22,7 +30,6 @@ if TYPE_CHECKING:
 
 _unpack_int, _unpack_kept, _pack_stat = INT.unpack_from, KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
 _STAT_AT = -STAT_BYTES
-_EMPTY_NODE_BYTES = INT.size + STAT_BYTES
 #: The quotas, and behind them the tenants' policies, sort from here on.
 _FIRST_RESERVED = quota.ROOT_SLASH
 
@@ -55,7 +62,7 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     acl = tree.acls.get(path)
     if acl is not None:
         tree.require(WRITE, path)
-    added_bytes = data_bytes + _EMPTY_NODE_BYTES - len(before)
+    added_bytes = data_bytes + EMPTY_NODE_BYTES - len(before)
     if added_bytes > 0 and tree.quotas:
         quota.check(tree, path, 0, added_bytes)
     czxid, ctime, version, middle, tail = _unpack_kept(before, _STAT_AT)

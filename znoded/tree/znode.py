@@ -11,6 +11,7 @@ from znoded.jute.primitives import INT, LONG
 from znoded.jute.stat import STAT, Stat
 
 STAT_BYTES = STAT.size
+EMPTY_NODE_BYTES = INT.size + STAT_BYTES
 NO_OWNER = 0
 
 INT32_MAX = (1 << 31) - 1
