@@ -1,4 +1,4 @@
-"""The access rules of the routes. docs/operate/security.md has them as a table."""
+"""The access rules of the routes. docs/reference/admin-routes.md has them as a table."""
 
 from __future__ import annotations
 
