@@ -20,7 +20,7 @@ from znoded.jute.records import (
 )
 from znoded.tree import alarms, lock_delay, memory, proposals, quota
 from znoded.tree.acl import OPEN_ACL
-from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, TXN, encode_command, encode_identities
+from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, TXN, Command, encode_command, encode_identities
 from znoded.tree.delete import RESERVED
 from znoded.tree.migration import commands as migration_ops
 from znoded.tree.migration import pieces
@@ -266,24 +266,24 @@ class Generator:
         name = self.pick(tree.moves.unfinished() or hostile.TENANTS)
         placement = tree.moves.of(name)
         step = move_ops.Step(name, placement.move_id, placement.generation, peer_url="http://é/")
-        purge = move_ops.PURGE, step._replace(payload=encode_strings(purge_batch(tree, name)[:9]))
+        purge = Command.MOVE_PURGE, step._replace(payload=encode_strings(purge_batch(tree, name)[:9]))
         total, piece = self._copies.get(name, (0, b""))
         if placement.phase is MovePhase.SETTLED:
             if self.chance.random() < 0.7:
                 return
-            op, step = move_ops.FREEZE, step._replace(move_id=len(self.log), number=step.generation + 1)
+            op, step = Command.MOVE_FREEZE, step._replace(move_id=len(self.log), number=step.generation + 1)
         elif placement.phase is MovePhase.FROZEN:
             manifest = Manifest(tree, name)
             list(manifest.survey())
             self._copies[name] = manifest.piece(0)[::-1]
-            op = self.pick([move_ops.THAW, move_ops.RELEASE, move_ops.RELEASE])
+            op = self.pick([Command.MOVE_THAW, Command.MOVE_RELEASE, Command.MOVE_RELEASE])
         elif placement.phase is MovePhase.AWAY:
-            op = move_ops.FORGET
+            op = Command.MOVE_FORGET
             if self.chance.random() < 0.7:
                 fields = {"generation": step.generation + 1, "number": total, "zxid": tree.zxid + 1000, "lead": 5}
-                op, step = move_ops.RECEIVE, step._replace(**fields)
+                op, step = Command.MOVE_RECEIVE, step._replace(**fields)
         elif placement.phase is MovePhase.INCOMING and self.chance.random() < 0.85:
-            op = move_ops.LOAD if placement.loaded < total else move_ops.ACTIVATE
+            op = Command.MOVE_LOAD if placement.loaded < total else Command.MOVE_ACTIVATE
             step = step._replace(payload=piece)
         else:
             op, step = purge
@@ -304,20 +304,20 @@ class Generator:
                 migration_ops.begin(self.time_ms(), Phase.FROZEN, tree.term, migration and migration.generation or 0)
             )
         elif migration.phase is Phase.OWN:
-            self._legacy_txn() if odds < 0.5 else self._decide(migration_ops.FINISH)
+            self._legacy_txn() if odds < 0.5 else self._decide(Command.MIGRATION_FINISH)
         elif migration.phase is Phase.FROZEN and odds < 0.3:
-            self._decide(migration_ops.THAW)
+            self._decide(Command.MIGRATION_THAW)
         elif migration.phase is Phase.DIVERGED:
-            self._decide(*self.pick([(migration_ops.DISCARD,), (migration_ops.CUTOVER, b"\1")]))
+            self._decide(*self.pick([(Command.MIGRATION_DISCARD,), (Command.CUTOVER, b"\1")]))
         elif not migration.link:
             link = tree.term << migration_ops.LINK_COUNT_BITS | len(self.log)
-            self.add(migration_ops.of_link(migration_ops.LINK, link, generation=migration.generation))
+            self.add(migration_ops.of_link(Command.LINK, link, generation=migration.generation))
         elif not migration.is_up and odds < 0.7:
-            self._of_link(migration_ops.LOAD, b"".join(self._snapshot_item() for _ in range(3)))
+            self._of_link(Command.LINK_LOAD, b"".join(self._snapshot_item() for _ in range(3)))
         elif not migration.is_up:
             self._link_up()
         elif migration.is_holding and odds < 0.4:
-            marker = migration_ops.Asked(migration_ops.CUTOVER, 0, True, self.pick([b"\1", b"\1", b"\0"]))
+            marker = migration_ops.Asked(Command.CUTOVER, 0, True, self.pick([b"\1", b"\1", b"\0"]))
             self._commit(_legacy_multi([(Op.CHECK, encode_buffer(b"/") + encode_int(-1))]), 0, marker)
         elif odds < 0.85:
             self._legacy_txn()
@@ -328,16 +328,16 @@ class Generator:
         """End the migration that the log began with, if any, at once, with a snapshot of these items."""
         if self.tree.migration:
             self._migrate()
-            self._of_link(migration_ops.LOAD, b"".join(items))
+            self._of_link(Command.LINK_LOAD, b"".join(items))
             self._link_up()
-            self._decide(migration_ops.DIVERGE, b"why")
-            self._decide(migration_ops.CUTOVER, b"\1")
-            self._decide(migration_ops.FINISH)
+            self._decide(Command.DIVERGE, b"why")
+            self._decide(Command.CUTOVER, b"\1")
+            self._decide(Command.MIGRATION_FINISH)
             assert self.tree.migration is None
 
     def _link_up(self):
         zxid = max(self.tree.zxid, 1 << 32) + 3
-        self._of_link(migration_ops.LINK_UP, migration_ops.SYNCED.pack(zxid >> 32, zxid, 0) + encode_buffer(b"s"))
+        self._of_link(Command.LINK_UP, migration_ops.SYNCED.pack(zxid >> 32, zxid, 0) + encode_buffer(b"s"))
 
     def _steer_migration(self):
         time_ms = self.time_ms()
@@ -346,11 +346,11 @@ class Generator:
         self.pick(
             [
                 lambda: self.add(migration_ops.set_board(time_ms, board)),
-                lambda: self._decide(migration_ops.CUTOVER, b"\0"),
-                lambda: self._decide(migration_ops.SHOW_CONFIG, encode_buffer(self.pick([None, b"server.1=old"]))),
-                lambda: self._decide(migration_ops.DIVERGE, b"why"),
-                lambda: self._of_link(migration_ops.LINK_DOWN),
-                lambda: self._of_link(migration_ops.LINK_DOWN),
+                lambda: self._decide(Command.CUTOVER, b"\0"),
+                lambda: self._decide(Command.SHOW_CONFIG, encode_buffer(self.pick([None, b"server.1=old"]))),
+                lambda: self._decide(Command.DIVERGE, b"why"),
+                lambda: self._of_link(Command.LINK_DOWN),
+                lambda: self._of_link(Command.LINK_DOWN),
                 lambda: self.add(migration_ops.barrier(time_ms, 9)),
                 lambda: self.add(migration_ops.note(time_ms, b"hello")),
                 lambda: self.add(receipts_command(time_ms, dict.fromkeys(self.tree.sessions, self.tree.zxid))),

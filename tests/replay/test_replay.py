@@ -8,11 +8,11 @@ from tests.replay.compare import LOG_LENGTH, WRITES_LENGTH, differences, other_w
 from tests.replay.generator import Generator
 from tests.replay.writes import WriteGenerator
 from znoded.jute.ops import Op
-from znoded.tree.migration.commands import BARRIER, NOTE
+from znoded.tree.commands import Command
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
 
 SEEDS = range(30)
-WITHOUT_EFFECT = {Op.RECONFIG, Op.SYNC, BARRIER, NOTE}
+WITHOUT_EFFECT = {Op.RECONFIG, Op.SYNC, Command.BARRIER, Command.NOTE}
 
 
 @pytest.fixture(scope="module")

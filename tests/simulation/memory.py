@@ -18,7 +18,7 @@ from tests.simulation.settings import has_own_settings
 from tests.zab_raft.core.history import require
 from znoded.member.membership import TreeMembership
 from znoded.tree import memory
-from znoded.tree.commands import SET_MEMORY
+from znoded.tree.commands import Command
 from znoded.tree.tree import Tree
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ class Memory:
         for number in self._logged.keys() - logged.keys():
             is_voter = roster.raft_id(number) in roster.voters
             require(
-                step.op == SET_MEMORY,
+                step.op == Command.SET_MEMORY,
                 "logged memory was reported",
                 f"the memory of member {number} is lost at zxid {tree.zxid}",
             )

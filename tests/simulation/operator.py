@@ -20,7 +20,7 @@ from tests.simulation.disasters import Disasters
 from tests.simulation.machine import Machine
 from tests.simulation.reference import Step
 from znoded.member.operator_changes import ChangeFailed
-from znoded.tree.commands import DECIDED_RECONFIG
+from znoded.tree.commands import Command
 from znoded.tree.reconfig import BY_FILES
 from znoded.tree.tree import Tree
 from znoded.zab_raft.membership.members import Membership
@@ -85,7 +85,7 @@ class Operator:
         self._settled: tuple[object, float] = (None, 0.0)
 
     def _applied(self, _tree: Tree, step: Step) -> None:
-        is_by_files = step.op == DECIDED_RECONFIG and BY_FILES[1] in step.command
+        is_by_files = step.op == Command.DECIDED_RECONFIG and BY_FILES[1] in step.command
         self._simulation.reached["resize by files"] += is_by_files and not step.result[3]
 
     def start(self) -> None:

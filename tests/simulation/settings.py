@@ -15,7 +15,7 @@ from tests.zab_raft.core.history import require
 from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.tree import keyspace
-from znoded.tree.commands import NEW_TERM
+from znoded.tree.commands import Command
 from znoded.tree.tree import Tree
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class Settings:
 
     def applied(self, tree: Tree, step: Step) -> None:
         leader = self._simulation.leader()
-        if step.op != NEW_TERM or leader is None or leader.replica.term != tree.term:
+        if step.op != Command.NEW_TERM or leader is None or leader.replica.term != tree.term:
             return
         config, options = leader.member.config, tree.options
         wanted = config.tree.ttl_nodes, config.tree.enforce_quota, config.limits.children_bytes

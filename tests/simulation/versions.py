@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from tests.zab_raft.core.history import require
 from znoded.config import Config
 from znoded.feature_level import CURRENT, Level
-from znoded.tree.commands import HEAD, NEW_TERM
+from znoded.tree.commands import HEAD, Command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
@@ -134,7 +134,7 @@ class Versions:
 
 def _raises_level(entry: Entry) -> bool:
     is_long = entry.kind is EntryKind.COMMAND and len(entry.data) > _OLD_TERM_BYTES
-    return is_long and HEAD.unpack_from(entry.data)[4] == NEW_TERM
+    return is_long and HEAD.unpack_from(entry.data)[4] == Command.NEW_TERM
 
 
 def _format_of(machine: Machine) -> int:

@@ -9,10 +9,10 @@ from tests.simulation.line import Line
 from tests.simulation.reference import SessionState, Step
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import Op
-from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES, TXN
+from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, Command
 from znoded.tree.reconfig import original
 
-_OF_OPERATORS = (Op.RECONFIG, DECIDED_RECONFIG, Op.CLOSE_SESSION)
+_OF_OPERATORS = (Op.RECONFIG, Command.DECIDED_RECONFIG, Op.CLOSE_SESSION)
 
 
 class Sent:
@@ -86,7 +86,7 @@ class WriteOrder:
 
 def asked_in(step: Step) -> bytes:
     """The record that a client sent."""
-    if step.op == DECIDED_RECONFIG:
+    if step.op == Command.DECIDED_RECONFIG:
         command = original(step.command)
         identities_bytes: int = HEAD.unpack_from(command)[5]
         return command[HEAD_BYTES + identities_bytes :]

@@ -7,7 +7,7 @@ from tests.tree.world import SECRET, START_MS
 from znoded.feature_level import CURRENT
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_vector
-from znoded.tree.commands import ATTACH, HEAD, encode_command
+from znoded.tree.commands import ATTACH, HEAD, Command, encode_command
 from znoded.tree.migration import commands
 from znoded.tree.migration.apply import apply_unheard, runs
 from znoded.tree.migration.commands import Asked
@@ -62,7 +62,7 @@ class Following:
             migration = self.tree.migration
             for command in run:
                 session, _, _, error, body = next(results)
-                if HEAD.unpack_from(command)[4] != commands.NOTE:
+                if HEAD.unpack_from(command)[4] != Command.NOTE:
                     self.results.append((session, error, body))
                 self.events += [event[:2] for event in self.tree.events]
                 self.tree.events.clear()
@@ -84,7 +84,7 @@ class Following:
         return self.apply(commands.cutover(START_MS, self.migration.generation, is_forced))
 
     def marker(self, is_forced=False):
-        return self.txn(multi(CHECK), 0, Asked(commands.CUTOVER, 0, True, bytes([is_forced])))
+        return self.txn(multi(CHECK), 0, Asked(Command.CUTOVER, 0, True, bytes([is_forced])))
 
     def freeze(self):
         generation = self.migration.generation if self.migration else 0
@@ -93,12 +93,12 @@ class Following:
     def begin_link(self, *pieces):
         self.links += 1
         self.link = self.term << commands.LINK_COUNT_BITS | self.links
-        loads = [commands.of_link(commands.LOAD, self.link, piece) for piece in pieces]
-        self.apply(commands.of_link(commands.LINK, self.link, generation=self.migration.generation), *loads)
+        loads = [commands.of_link(Command.LINK_LOAD, self.link, piece) for piece in pieces]
+        self.apply(commands.of_link(Command.LINK, self.link, generation=self.migration.generation), *loads)
 
     def link_up(self, snapshot_zxid=0, epoch=EPOCH, stray_writes=0):
         record = commands.SYNCED.pack(epoch, snapshot_zxid, stray_writes) + encode_buffer(b"servers")
-        return self.apply(commands.of_link(commands.LINK_UP, self.link, record))
+        return self.apply(commands.of_link(Command.LINK_UP, self.link, record))
 
     def linked(self):
         """With an empty ZooKeeper at first, later by an empty DIFF."""

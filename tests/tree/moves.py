@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from tests.tree.world import World
 from znoded.jute.primitives import encode_strings
-from znoded.tree.moves.commands import FREEZE, LOAD, PURGE, RECEIVE, Step, step_command
+from znoded.tree.commands import Command
+from znoded.tree.moves.commands import Step, step_command
 from znoded.tree.moves.copy import Manifest, purge_batch
 
 MOVE = 7
@@ -25,19 +26,19 @@ def surveyed(house: World) -> Manifest:
 
 
 def freeze(house: World, move_id: int = MOVE) -> None:
-    assert step(house, FREEZE, move_id=move_id, number=house.tree.moves.of(b"t").generation + 1) == 0
+    assert step(house, Command.MOVE_FREEZE, move_id=move_id, number=house.tree.moves.of(b"t").generation + 1) == 0
 
 
 def receive(source: World, target: World) -> int:
     here, count = source.tree.moves.of(b"t"), len(surveyed(source).paths)
     fields = {"move_id": here.move_id, "generation": here.generation + 1, "number": count}
-    return step(target, RECEIVE, zxid=source.tree.zxid, lead=source.tree.jumps.lead, **fields)
+    return step(target, Command.MOVE_RECEIVE, zxid=source.tree.zxid, lead=source.tree.jumps.lead, **fields)
 
 
 def load(source: World, target: World) -> None:
     manifest = surveyed(source)
     while (first := target.tree.moves.of(b"t").loaded) < len(manifest.paths):
-        assert step(target, LOAD, number=first, payload=manifest.piece(first)[0]) == 0
+        assert step(target, Command.MOVE_LOAD, number=first, payload=manifest.piece(first)[0]) == 0
     assert surveyed(target).checksum == manifest.checksum
 
 
@@ -45,6 +46,6 @@ def purge(house: World) -> int:
     """The number of commands that it took."""
     count = 0
     while house.tree.moves.of(b"t").is_unfinished:
-        assert step(house, PURGE, payload=encode_strings(purge_batch(house.tree, b"t"))) == 0
+        assert step(house, Command.MOVE_PURGE, payload=encode_strings(purge_batch(house.tree, b"t"))) == 0
         count += 1
     return count

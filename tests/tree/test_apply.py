@@ -13,7 +13,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
 from znoded.tree import commands
-from znoded.tree.commands import HEAD, encode_command
+from znoded.tree.commands import HEAD, Command, encode_command
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS, Tree
 
 MARSHALLING = ErrorCode.MARSHALLING_ERROR
@@ -70,7 +70,7 @@ def test_unknown_operations_and_internal_ones_out_of_place_are_unimplemented(hou
 
 
 def test_an_undecodable_term_is_a_marshalling_error(house: World) -> None:
-    assert house.command(commands.NEW_TERM, i8(5)) == MARSHALLING
+    assert house.command(Command.NEW_TERM, i8(5)) == MARSHALLING
     assert house.tree.term == 1
 
 

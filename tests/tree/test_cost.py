@@ -39,7 +39,7 @@ from znoded.jute.records import Acl, PathWatchRequest, ReconfigRequest
 from znoded.server.delivery.set_watches import TreeAsSeen
 from znoded.tree import acl, alarms, indexes, memory, proposals, reads
 from znoded.tree.acl import SUPER
-from znoded.tree.commands import DECIDED_RECONFIG, HEAD, TXN
+from znoded.tree.commands import HEAD, TXN, Command
 from znoded.tree.migration import commands as migration
 from znoded.tree.migration.pieces import load_piece, node_item, removal_item
 from znoded.tree.migration.txns import apply_txn
@@ -323,7 +323,7 @@ def small_commands(scene, count):
         assert scene.sweep(path, scene.stat(path).mzxid, scene.stat(path).pzxid) == 0
         assert scene.user.send(Op.SYNC, encode_ustring(path))[0] == 0
         scene.user.send(Op.RECONFIG, ReconfigRequest(None, None, None, -1).encode())
-        assert scene.user.send(DECIDED_RECONFIG, encode_int(0) + encode_buffer(b"roster") * 2)[0] == 0
+        assert scene.user.send(Command.DECIDED_RECONFIG, encode_int(0) + encode_buffer(b"roster") * 2)[0] == 0
         scene.ok(proposals.new_roster(0, b"%d" % n, b"text"))
         scene.ok(proposals.new_term(0, 1, SECRET, scene.tree.options, CURRENT))
         scene.ok(memory.command(0, 1, {1: 1 << 40}))
@@ -341,16 +341,16 @@ def tenant_moves(scene, count):
         scene.ok(moves.step_command(0, 1, op, made))
 
     for _ in range(count):
-        assert step(scene, moves.FREEZE, number=scene.tree.moves.of(b"t").generation + 1) == 0
-        assert step(scene, moves.THAW) == 0
-        small(moves.RECEIVE, 1, number=1)
-        small(moves.LOAD, payload=policy.encode())
-        small(moves.ACTIVATE)
-        small(moves.FREEZE, number=scene.tree.moves.of(b"m").generation + 1)
-        small(moves.RELEASE)
-        small(moves.PURGE, payload=encode_strings([policy.path]))
-        small(moves.PURGE, payload=encode_strings([]))
-        small(moves.FORGET)
+        assert step(scene, Command.MOVE_FREEZE, number=scene.tree.moves.of(b"t").generation + 1) == 0
+        assert step(scene, Command.MOVE_THAW) == 0
+        small(Command.MOVE_RECEIVE, 1, number=1)
+        small(Command.MOVE_LOAD, payload=policy.encode())
+        small(Command.MOVE_ACTIVATE)
+        small(Command.MOVE_FREEZE, number=scene.tree.moves.of(b"m").generation + 1)
+        small(Command.MOVE_RELEASE)
+        small(Command.MOVE_PURGE, payload=encode_strings([policy.path]))
+        small(Command.MOVE_PURGE, payload=encode_strings([]))
+        small(Command.MOVE_FORGET)
 
 
 def snapshot_pieces(scene, count):

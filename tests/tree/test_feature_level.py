@@ -10,14 +10,14 @@ from tests.tree.world import SECRET, Client, World
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.tree.commands import NEW_TERM, encode_command
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
 from znoded.tree.tables import META
 
 #: A NEW_TERM of a later level, whose options have another layout.
 LATER_TERM = encode_command(
-    1, 0, 0, 0, NEW_TERM, b"", i8(2) + string(b"") + string(b"?") + i4(CURRENT + 1) + string(b"7.1.0")
+    1, 0, 0, 0, Command.NEW_TERM, b"", i8(2) + string(b"") + string(b"?") + i4(CURRENT + 1) + string(b"7.1.0")
 )
 
 

@@ -14,11 +14,11 @@ from znoded.jute.primitives import Reader, encode_int
 from znoded.jute.records import Acl
 from znoded.tree import indexes, lock_delay, reads
 from znoded.tree.acl import SUPER, LongAcl, allowed, encode_acl, indexed, size_bytes
+from znoded.tree.commands import Command
 from znoded.tree.contenders import distance, is_shared
 from znoded.tree.indexes import Totals
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.migration.pieces import load_piece, removal_item
-from znoded.tree.moves.commands import RELEASE
 from znoded.tree.paths import nearest
 from znoded.tree.sequence import sequence_of
 from znoded.tree.tables import take_everything
@@ -134,7 +134,7 @@ def test_the_number_of_descendants_leaves_out_what_the_roles_hide(house, client,
     assert root.create(ROOT + b"/u", text(roles=roles())) == ROOT + b"/u"
     if seed % 3 == 0:
         freeze(house)
-        assert step(house, RELEASE) == 0
+        assert step(house, Command.MOVE_RELEASE) == 0
     for identities in (), (SUPER,), *(((b"sasl", name),) for name in (b"x", b"y", b"z")):
         for path in tree.nodes:
             expected = ErrorCode.OK, encode_int(visible_below(tree, path, identities))

@@ -16,7 +16,7 @@ from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.records import CreateRequest, ReconfigRequest
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.acl import OPEN_ACL
-from znoded.tree.commands import ATTACH, HEAD, encode_command
+from znoded.tree.commands import ATTACH, HEAD, Command, encode_command
 from znoded.tree.migration import apply, commands
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.pieces import Item, session_item
@@ -100,7 +100,7 @@ def test_a_write_out_of_turn_is_refused(cell):
 def test_the_end_of_a_link_ends_all_connections_and_their_later_writes(cell, how):
     cell.write(1)
     if how == "link":
-        cell.apply(commands.of_link(commands.LINK_DOWN, cell.link))
+        cell.apply(commands.of_link(Command.LINK_DOWN, cell.link))
     elif how == "term":
         cell.begin_term()
     else:
@@ -118,8 +118,8 @@ def test_a_link_of_another_term_or_generation_and_a_second_one_are_refused(cell)
     assert cell.migration.link == first
     cell.begin_term()
     generation = cell.migration.generation
-    cell.apply(commands.of_link(commands.LINK, first, generation=generation))
-    cell.apply(commands.of_link(commands.LINK, cell.term << 32 | 1, generation=generation - 1))
+    cell.apply(commands.of_link(Command.LINK, first, generation=generation))
+    cell.apply(commands.of_link(Command.LINK, cell.term << 32 | 1, generation=generation - 1))
     assert cell.migration.link == 0
 
 
@@ -153,7 +153,7 @@ def test_a_placeholder_carries_the_cells_own_answer(cell):
     assert cell.txn(multi(failed(-102)), NEW, Asked(Op.SYNC, 0, True, b"path")) == [(NEW, 0, b"path")]
     cell.apply(commands.barrier(START_MS, 77))
     assert len(cell.calls("forward")) == 1
-    cell.txn(multi(CHECK), 0, Asked(commands.BARRIER, 0, True), attach=77)
+    cell.txn(multi(CHECK), 0, Asked(Command.BARRIER, 0, True), attach=77)
     assert cell.calls("barrier_passed") == [[77]]
 
 
@@ -178,14 +178,14 @@ def test_a_retreat_shows_zookeepers_servers_until_it_ends(cell):
     cell.apply(new_roster(START_MS, b"roster", b"server.1=new\n"))
     own = data_of(cell.tree.nodes[CONFIG])
     for text in (b"server.11=old", b"server.12=old"):
-        cell.decide(commands.SHOW_CONFIG, encode_buffer(text))
+        cell.decide(Command.SHOW_CONFIG, encode_buffer(text))
         assert (data_of(cell.tree.nodes[CONFIG]), cell.events, cell.heard) == (
             text,
             [(CHANGED, CONFIG)],
             [("retreated",)],
         )
     cell.check_replicas()
-    cell.decide(commands.SHOW_CONFIG, encode_buffer(None))
+    cell.decide(Command.SHOW_CONFIG, encode_buffer(None))
     assert (data_of(cell.tree.nodes[CONFIG]), cell.heard) == (own, [])
 
 
@@ -224,7 +224,7 @@ def test_a_link_that_ends_under_the_marker_calls_the_switch_off(cell):
     cell.begin_term()
     cell.marker()
     cell.linked().cutover()
-    cell.apply(commands.of_link(commands.LINK_DOWN, cell.link))
+    cell.apply(commands.of_link(Command.LINK_DOWN, cell.link))
     cell.cutover()
     assert (cell.migration.phase, cell.migration.held, cell.migration.held_bytes) == (Phase.FOLLOWING, {}, 0)
 
@@ -254,16 +254,16 @@ def test_passwords_are_zookeepers_until_finish(own):
     own.apply(new_session(START_MS, NEW + 1, 1, 10_000, None), commands.note(START_MS, b"hello"))
     assert own.calls("noted") == [[b"hello"]]
     assert password_if_not_over(own.tree, NEW + 9) == zookeeper_password(NEW + 9)
-    finish = commands.decision(START_MS, commands.FINISH, own.migration.generation)
+    finish = commands.decision(START_MS, Command.MIGRATION_FINISH, own.migration.generation)
     own.apply(finish, new_session(START_MS, NEW + 2, 1, 10_000, None))
     guessable = [each.password == zookeeper_password(each.id) for each in own.tree.sessions.values()]
     assert (own.migration, guessable) == (None, [True, True, False])
 
 
 def test_a_diverged_cell_stays_so_until_the_operator_keeps_its_data(cell):
-    cell.decide(commands.DIVERGE, b"why")
+    cell.decide(Command.DIVERGE, b"why")
     cell.linked().begin_term()
-    cell.decide(commands.FINISH)
+    cell.decide(Command.MIGRATION_FINISH)
     assert (cell.migration.phase, cell.migration.reason, cell.migration.link) == (Phase.DIVERGED, b"why", 0)
     cell.cutover(is_forced=True)
     assert (cell.tree.zxid, cell.tree.jumps.precedes_loss(cell.zxid)) == (SWITCHED, True)
@@ -281,8 +281,8 @@ def test_a_backup_from_before_the_cutover_never_repeats_the_zxids_after_it(cell)
 
 
 def test_discard_takes_any_snapshot(cell):
-    cell.decide(commands.DIVERGE, b"why")
-    cell.decide(commands.DISCARD)
+    cell.decide(Command.DIVERGE, b"why")
+    cell.decide(Command.MIGRATION_DISCARD)
     cell.begin_link(session_item(Item.REMOVED_SESSION, NEW))
     cell.link_up(1 << 32 | 7, epoch=1)
     assert (cell.migration.serves_clients, cell.tree.zxid, cell.tree.sessions) == (True, 1 << 32 | 7, {})
@@ -298,7 +298,7 @@ def test_a_frozen_cell_serves_reconnects_and_forwards_what_waited_when_zookeeper
     own.check_replicas()
     assert (own.tree.zxid, own.migration.legacy_zxid, own.migration.epoch) == (zxid, zxid, (zxid >> 32) + 1)
     own.begin_link()
-    own.decide(commands.THAW)
+    own.decide(Command.MIGRATION_THAW)
     assert (own.migration.phase, own.migration.serves_clients) == (Phase.FOLLOWING, True)
     assert errors(own.link_up(epoch=own.migration.epoch)) == [MOVED]
     assert [HEAD.unpack_from(command)[1] for _, _, command in own.calls("forward")] == [NEW + 1]
@@ -307,13 +307,13 @@ def test_a_frozen_cell_serves_reconnects_and_forwards_what_waited_when_zookeeper
 @pytest.mark.parametrize("is_finished", [False, True])
 def test_a_thawed_cell_is_what_it_was_and_ahead_of_its_export(own, is_finished):
     if is_finished:
-        own.decide(commands.FINISH)
+        own.decide(Command.MIGRATION_FINISH)
     generation = 0 if is_finished else own.migration.generation
     write = encode_command(START_MS, NEW, 1, 1, Op.CREATE, b"", CreateRequest(b"/a", b"", OPEN_ACL, 0).encode())
     own.apply(commands.begin(START_MS, Phase.FROZEN, own.term, generation), write)
     assert (b"/a" in own.tree.nodes, own.calls("phase_changed")) == (False, [[]])
     exported = own.tree.zxid
-    assert errors(own.decide(commands.THAW)) == [0]
+    assert errors(own.decide(Command.MIGRATION_THAW)) == [0]
     assert (own.migration is None, own.tree.zxid >> 32 > (exported >> 32) + 1) == (is_finished, True)
 
 
@@ -325,7 +325,7 @@ def test_a_lock_that_a_delay_keeps_defers_the_freeze(own):
     own.apply(expire_session(START_MS, NEW, 1, own.term))
     own.freeze()
     assert own.migration.phase is Phase.OWN
-    own.decide(commands.FINISH)
+    own.decide(Command.MIGRATION_FINISH)
     own.freeze()
     assert own.migration is None
 
@@ -336,7 +336,7 @@ def test_a_command_of_a_later_version_stops_the_member():
 
 
 def test_malformed_commands_do_nothing(cell):
-    short = commands.of_link(commands.LEGACY_TXN, cell.link, encode_int(0))
+    short = commands.of_link(Command.LEGACY_TXN, cell.link, encode_int(0))
     assert cell.apply(b"", HEAD.pack(0, NEW, 1, 1, Op.SET_DATA, -1), short) == []
     assert cell.migration.is_up
 

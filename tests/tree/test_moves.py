@@ -31,20 +31,12 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_strings
 from znoded.tree import keyspace, reads
 from znoded.tree.acl import OPEN_ACL, SUPER
-from znoded.tree.commands import TXN
+from znoded.tree.commands import TXN, Command
 from znoded.tree.history.history import Compacted
 from znoded.tree.migration.commands import begin
 from znoded.tree.migration.state import Phase as MigrationPhase
 from znoded.tree.moves import commands, copy
 from znoded.tree.moves.commands import (
-    ACTIVATE,
-    FORGET,
-    FREEZE,
-    LOAD,
-    PURGE,
-    RECEIVE,
-    RELEASE,
-    THAW,
     end_sessions,
     why_no_moves,
 )
@@ -64,8 +56,8 @@ def move(source: World, target: World, move_id: int = MOVE) -> None:
     freeze(source, move_id)
     assert receive(source, target) == 0
     load(source, target)
-    assert step(source, RELEASE) == 0
-    assert step(target, ACTIVATE, zxid=source.tree.zxid) == 0
+    assert step(source, Command.MOVE_RELEASE) == 0
+    assert step(target, Command.MOVE_ACTIVATE, zxid=source.tree.zxid) == 0
     purge(source)
 
 
@@ -153,9 +145,9 @@ def test_every_phase_survives_a_checkpoint(house: World, root: Client, target: W
         lambda: freeze(house),
         lambda: receive(house, target),
         lambda: load(house, target),
-        lambda: step(house, RELEASE),
+        lambda: step(house, Command.MOVE_RELEASE),
         lambda: house.apply(end_sessions(1, [root.id])[0]),
-        lambda: step(target, ACTIVATE),
+        lambda: step(target, Command.MOVE_ACTIVATE),
         lambda: purge(house),
     ):
         act()
@@ -193,7 +185,7 @@ def test_a_freeze_stops_every_write_until_the_abort(house: World, root: Client) 
     assert held(house) == before
     assert (root.set(b"/other").version, root.create(b"/tt"), state(house)) == (1, b"/tt", (TenantState.FROZEN, 1))
 
-    assert step(house, THAW) == 0
+    assert step(house, Command.MOVE_THAW) == 0
     assert (root.set(b"/t").version, state(house)) == (1, (TenantState.ACTIVE, 3))
 
 
@@ -232,21 +224,21 @@ def test_nobody_sees_or_makes_a_tenant_that_left_or_is_arriving(house, root, tar
     load(house, target)
     check_hidden(target)
     assert state(target) == (TenantState.INCOMING, 2)
-    assert step(house, FORGET) == STALE
-    step(house, RELEASE)
+    assert step(house, Command.MOVE_FORGET) == STALE
+    step(house, Command.MOVE_RELEASE)
     check_hidden(house)
     purge(house)
     check_hidden(house)
-    assert step(house, FORGET) == 0
+    assert step(house, Command.MOVE_FORGET) == 0
     assert (root.create(b"/t"), state(house)) == (b"/t", (TenantState.ABSENT, 2))
 
 
 def test_the_purge_is_in_batches_without_events_or_history_of_the_tenant(house, root, target, small_pieces) -> None:
     freeze(house)
-    step(house, RELEASE)
+    step(house, Command.MOVE_RELEASE)
     house.events()
     since = house.tree.zxid
-    assert step(house, PURGE, payload=encode_strings([b"/other", b"/t", b"/t/queue", b"/t/missing"])) == 0
+    assert step(house, Command.MOVE_PURGE, payload=encode_strings([b"/other", b"/t", b"/t/queue", b"/t/missing"])) == 0
     assert {b"/other", b"/t/queue"} <= set(house.tree.nodes)
     assert purge(house) == 5
     assert [event for event in house.events() if tenant_of(event[1])] == []
@@ -270,7 +262,7 @@ def test_a_discarded_copy_leaves_the_target_as_it_was(house, root, target, was_a
     assert held(target) == {}
     assert state(target)[0] is (TenantState.MOVED if was_away else TenantState.ABSENT)
     assert [event for event in target.events() if tenant_of(event[1])] == []
-    assert receive(house, target) == step(target, ACTIVATE) == STALE
+    assert receive(house, target) == step(target, Command.MOVE_ACTIVATE) == STALE
 
 
 def test_the_history_of_the_target_stays_right_across_the_jump(house, root, target) -> None:
@@ -313,38 +305,52 @@ def test_a_session_that_is_ending_cannot_be_resumed(house: World, root: Client) 
 
 def test_late_and_repeated_steps_change_nothing(house, root, target) -> None:
     freeze(house)
-    assert step(house, FREEZE, move_id=8, number=5) == step(house, RELEASE, move_id=8) == step(house, PURGE) == STALE
-    step(house, THAW)
-    assert step(house, RELEASE, generation=1) == step(house, FREEZE, generation=0, number=1) == STALE
-    assert step(house, FREEZE, name=b"other", generation=0, number=1) == STALE
+    assert (
+        step(house, Command.MOVE_FREEZE, move_id=8, number=5)
+        == step(house, Command.MOVE_RELEASE, move_id=8)
+        == step(house, Command.MOVE_PURGE)
+        == STALE
+    )
+    step(house, Command.MOVE_THAW)
+    assert (
+        step(house, Command.MOVE_RELEASE, generation=1)
+        == step(house, Command.MOVE_FREEZE, generation=0, number=1)
+        == STALE
+    )
+    assert step(house, Command.MOVE_FREEZE, name=b"other", generation=0, number=1) == STALE
     freeze(house, 8)
     receive(house, target)
-    assert receive(house, target) == step(target, ACTIVATE) == step(target, LOAD, number=1) == STALE
-    assert step(house, RELEASE) == 0
-    assert step(house, THAW, generation=4) == STALE
-    assert (step(house, THAW), state(house)) == (0, (TenantState.ACTIVE, 6))  # forced
+    assert (
+        receive(house, target)
+        == step(target, Command.MOVE_ACTIVATE)
+        == step(target, Command.MOVE_LOAD, number=1)
+        == STALE
+    )
+    assert step(house, Command.MOVE_RELEASE) == 0
+    assert step(house, Command.MOVE_THAW, generation=4) == STALE
+    assert (step(house, Command.MOVE_THAW), state(house)) == (0, (TenantState.ACTIVE, 6))  # forced
 
 
 @pytest.mark.parametrize("lead", [0, 1 << 55])
 @pytest.mark.parametrize("is_restored", [False, True])
 def test_a_forced_abort_continues_above_every_token_of_the_target(house, root, lead: int, is_restored: bool) -> None:
-    assert step(house, FREEZE, move_id=MOVE, number=1, lead=lead) == 0
+    assert step(house, Command.MOVE_FREEZE, move_id=MOVE, number=1, lead=lead) == 0
     if is_restored:
         _, house.tree.jumps = house.tree.jumps.after_loss(house.tree.zxid, 0)
     else:
-        assert step(house, RELEASE) == 0
+        assert step(house, Command.MOVE_RELEASE) == 0
     house.now_ms = 1_800_000_000_000
-    assert step(house, THAW) == 0
+    assert step(house, Command.MOVE_THAW) == 0
     assert house.tree.zxid >= house.now_ms * 1000 + lead
 
 
-@pytest.mark.parametrize(("level", "last"), [(Level.SAFETY, None), (Level.TENANT_MOVES, RELEASE)])
+@pytest.mark.parametrize(("level", "last"), [(Level.SAFETY, None), (Level.TENANT_MOVES, Command.MOVE_RELEASE)])
 def test_an_abort_before_the_release_or_below_level_4_does_not_jump(house, root, level: int, last: int | None) -> None:
     house.tree.level = level
     freeze(house)
     assert last is None or step(house, last) == 0
     before = house.tree.zxid
-    assert (step(house, THAW), house.tree.zxid) == (0, before + 1)
+    assert (step(house, Command.MOVE_THAW), house.tree.zxid) == (0, before + 1)
 
 
 @pytest.mark.parametrize(
@@ -376,10 +382,10 @@ BAD_PIECES = {
 @pytest.mark.parametrize("case", BAD_PIECES)
 def test_a_bad_piece_changes_nothing(target: World, case: str) -> None:
     set_limit(target, 5000)
-    assert step(target, RECEIVE, generation=2, number=2) == 0
+    assert step(target, Command.MOVE_RECEIVE, generation=2, number=2) == 0
     user(target, "ann").create(b"/zookeeper/lock_delay", flags=EPHEMERAL)
     before = dict(target.tree.nodes)
-    assert step(target, LOAD, payload=BAD_PIECES[case][0]) == BAD_PIECES[case][1]
+    assert step(target, Command.MOVE_LOAD, payload=BAD_PIECES[case][0]) == BAD_PIECES[case][1]
     assert target.tree.nodes == before
 
 
@@ -387,7 +393,7 @@ def test_a_bad_piece_changes_nothing(target: World, case: str) -> None:
 def test_any_record_is_applied_without_an_exception(op: int, data: bytes) -> None:
     target = World()
     set_limit(target, None)
-    step(target, RECEIVE, generation=2, number=2)
+    step(target, Command.MOVE_RECEIVE, generation=2, number=2)
     target.command(op, data)
     step(target, op, payload=data)
     assert step(target, op, name=b"zookeeper") in (BAD, 0)
@@ -406,7 +412,7 @@ def test_a_survey_outlasts_writes(house: World, root: Client) -> None:
 def test_no_move_below_level_3_or_beside_a_foreign_notice(house: World, client: Client) -> None:
     house.apply(new_term(1, 1, SECRET, house.tree.options, Level.ONE_ENGINE))
     assert "feature level 2" in why_no_moves(house.tree)
-    assert step(house, RECEIVE, generation=2) == house.apply(end_sessions(1, [client.id])[0])[0] == STALE
+    assert step(house, Command.MOVE_RECEIVE, generation=2) == house.apply(end_sessions(1, [client.id])[0])[0] == STALE
     set_limit(house, None)
     client.create(NOTICES)
     assert "/zookeeper/moves" in why_no_moves(house.tree)
@@ -416,7 +422,7 @@ def test_a_move_and_a_live_export_exclude_each_other(house: World, root: Client)
     export = begin(1, MigrationPhase.FROZEN, house.tree.term)
     freeze(house)
     assert house.apply(export)[0] == BAD
-    step(house, THAW)
+    step(house, Command.MOVE_THAW)
     assert house.apply(export)[0] == 0
     assert "live migration" in why_no_moves(house.tree)
     assert house.tree.moves.of(b"t").phase is Phase.SETTLED

@@ -6,7 +6,7 @@ from tests.jute.factory import i8, string
 from tests.tree.tables import state
 from tests.tree.world import World
 from znoded.jute.errors import ErrorCode
-from znoded.tree import commands
+from znoded.tree.commands import Command
 from znoded.tree.options import TreeOptions
 from znoded.tree.tree import Tree
 
@@ -49,6 +49,6 @@ def test_how_much_of_the_history_is_kept_is_everybodys_own_choice() -> None:
 def test_a_term_with_undecodable_options_is_a_marshalling_error() -> None:
     house = World()
     for options in (string(b""), string(None), string(OTHERS.encode()[:-1])):
-        assert house.command(commands.NEW_TERM, i8(5) + string(b"secret") + options) == ErrorCode.MARSHALLING_ERROR
+        assert house.command(Command.NEW_TERM, i8(5) + string(b"secret") + options) == ErrorCode.MARSHALLING_ERROR
     assert house.tree.term == 1
     assert house.tree.options == TreeOptions()

@@ -11,7 +11,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
-from znoded.tree.commands import DECIDED_RECONFIG, SET_ROSTER, encode_command, encode_identities
+from znoded.tree.commands import Command, encode_command, encode_identities
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import CONFIG, Asked, check_request, check_rights, original
@@ -80,7 +80,7 @@ class TestConfigNode:
         assert house.events() == [(CHANGED, CONFIG)]
 
     def test_an_undecodable_roster_is_a_marshalling_error(self, house: World) -> None:
-        assert house.command(SET_ROSTER, i8(1) + string(b"roster")) == ErrorCode.MARSHALLING_ERROR
+        assert house.command(Command.SET_MEMBERSHIP, i8(1) + string(b"roster")) == ErrorCode.MARSHALLING_ERROR
         assert house.tree.roster == b"first"
 
     def test_it_comes_back_from_a_checkpoint(self, house: World) -> None:
@@ -135,7 +135,7 @@ class TestDecidedReconfig:
 
     @pytest.mark.parametrize("record", [b"", i4(0), i4(0) + string(b"r"), i4(-4711) + string(b"") * 2])
     def test_an_undecodable_one_is_a_marshalling_error(self, client: Client, record: bytes) -> None:
-        assert client.send(DECIDED_RECONFIG, record)[0] == ErrorCode.MARSHALLING_ERROR
+        assert client.send(Command.DECIDED_RECONFIG, record)[0] == ErrorCode.MARSHALLING_ERROR
 
     def test_who_proposed_it_knows_it_again(self, client: Client) -> None:
         asked_for = command(client)

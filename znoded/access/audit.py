@@ -20,7 +20,7 @@ from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
 from znoded.process.log_file import LogFile
 from znoded.tree.acl import digest_id
-from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES, TXN
+from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, Command
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.txn_records import NONE_FAILED, Kind, TxnReply, TxnRequest
 
@@ -59,7 +59,7 @@ _HASHED = re.compile(rb"[^:]*:[A-Za-z0-9+/]{27}=")
 _SESSION_MASK = (1 << 64) - 1
 
 #: The ops of the commands that are audited.
-AUDITED = frozenset((*_OPERATIONS, Op.MULTI, TXN, DECIDED_RECONFIG))
+AUDITED = frozenset((*_OPERATIONS, Op.MULTI, TXN, Command.DECIDED_RECONFIG))
 
 #: What a command changed: the type of each event, and its path.
 Changes = Iterable[tuple[int, bytes]]
@@ -103,7 +103,7 @@ class AuditLog:
         """A command with one of the ops `AUDITED` was applied."""
         _, session_id, _, _, op, identities_bytes = HEAD.unpack_from(command)
         record = Reader(command[HEAD_BYTES + identities_bytes :])
-        if op == DECIDED_RECONFIG:
+        if op == Command.DECIDED_RECONFIG:
             record.int(), record.buffer(), record.buffer()
             command = record.buffer() or command
         reader = Reader(command[HEAD_BYTES:])
@@ -161,7 +161,7 @@ def _fields(**fields: str | bytes | None) -> str:
 
 
 def _entries(op: int, record: Reader, error: int, reply: Reader, changes: Changes) -> Iterator[Entry]:
-    if op == DECIDED_RECONFIG:
+    if op == Command.DECIDED_RECONFIG:
         yield Entry("reconfig", not error, CONFIG)
     elif op == TXN:
         yield from _of_transaction(TxnRequest.decode(record), None if error else TxnReply.decode(reply), changes)

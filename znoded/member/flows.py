@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from znoded.jute.ops import Op
-from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, FLOW_KEY, HEAD, SET_ROSTER, TXN
-from znoded.tree.migration.commands import LEGACY_TXN
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, FLOW_KEY, HEAD, TXN, Command
 from znoded.zab_raft.replica.machine import Flow
 
 SMALL_BYTES = 4096
@@ -14,6 +13,7 @@ SMALL_BYTES = 4096
 MULTI_WEIGHT = 16
 
 _OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
+_SET_MEMBERSHIP, _LEGACY_TXN = int(Command.SET_MEMBERSHIP), int(Command.LEGACY_TXN)  # every command comes by
 _SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
 #: The last byte of a command's op, which tells these from all others, and is the quickest to get at.
 _OP_OFFSET = HEAD.size - 5
@@ -26,9 +26,9 @@ def flow_of(command: bytes) -> Flow | None:
     Expiries and sweeps never wait. There is one for each session or znode, but a sweep is repeated until it is applied.
     """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
-    if op == SET_ROSTER:
+    if op == _SET_MEMBERSHIP:
         return Flow(b"roster", is_write=False)
-    if op == LEGACY_TXN:
+    if op == _LEGACY_TXN:
         return _OWN_FLOW  # ZooKeeper has ordered these, whichever sessions they answer
     if op == Op.DELETE_CONTAINER or (op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE):
         return None

@@ -20,21 +20,21 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import encode_strings
 from znoded.net.reactor.interface import wall_ms
 from znoded.tenants.moves import TenantMoves
-from znoded.tree.moves import commands
+from znoded.tree.commands import Command
 from znoded.tree.moves.commands import MAX_NUMBER, Step, end_sessions, occupied_path, why_no_moves
 from znoded.tree.moves.copy import Manifest, holders, purge_batch
 from znoded.tree.moves.state import Phase
 from znoded.tree.paths import check_name
 
 STEPS = {
-    "freeze": commands.FREEZE,
-    "thaw": commands.THAW,
-    "release": commands.RELEASE,
-    "receive": commands.RECEIVE,
-    "load": commands.LOAD,
-    "activate": commands.ACTIVATE,
-    "purge": commands.PURGE,
-    "forget": commands.FORGET,
+    "freeze": Command.MOVE_FREEZE,
+    "thaw": Command.MOVE_THAW,
+    "release": Command.MOVE_RELEASE,
+    "receive": Command.MOVE_RECEIVE,
+    "load": Command.MOVE_LOAD,
+    "activate": Command.MOVE_ACTIVATE,
+    "purge": Command.MOVE_PURGE,
+    "forget": Command.MOVE_FORGET,
 }
 COMMIT_TIMEOUT_S = 10.0
 #: What a survey may take before everybody else has their turn.
@@ -147,7 +147,7 @@ class Moves:
         step, tree = await self._step_of(call), self._tree
         if why := why_no_moves(tree):  # an older member must never get the command
             raise conflict(why)
-        if op == commands.PURGE:
+        if op == Command.MOVE_PURGE:
             step = step._replace(payload=encode_strings(purge_batch(tree, step.name)))
         applied = self._moves.submit(op, step)
         if applied is None:

@@ -2,9 +2,6 @@
 
 They are replicated state, so they outlive the restart and the repair of the process that they name. The commands
 belong to feature level 4, and repeating one does no harm.
-
-    RAISE_ALARM     one alarm: ustring subject, long log index, long time in ms
-    CLEAR_ALARMS    a vector of alarms
 """
 
 from __future__ import annotations
@@ -12,17 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_long, encode_ustring, encode_vector
-from znoded.tree.commands import encode_command
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-RAISE_ALARM = -70
-CLEAR_ALARMS = -71
 #: Further subjects are only logged.
 ALARMS_LIMIT = 32
 SUBJECT_BYTES_LIMIT = 200
@@ -48,12 +42,12 @@ def decode(record: bytes) -> dict[bytes, Alarm]:
 
 
 def raise_command(alarm: Alarm) -> bytes:
-    return encode_command(alarm.time_ms, 0, 0, 0, RAISE_ALARM, b"", _encode_one(alarm))
+    return encode_command(alarm.time_ms, 0, 0, 0, Command.RAISE_ALARM, b"", _encode_one(alarm))
 
 
 def clear_command(time_ms: int, alarms: Iterable[Alarm]) -> bytes:
     """It names the alarms that the operator saw, so it never clears a later one."""
-    return encode_command(time_ms, 0, 0, 0, CLEAR_ALARMS, b"", encode(alarms))
+    return encode_command(time_ms, 0, 0, 0, Command.CLEAR_ALARMS, b"", encode(alarms))
 
 
 def is_new(tree: Tree, subject: bytes) -> bool:
@@ -62,7 +56,7 @@ def is_new(tree: Tree, subject: bytes) -> bool:
 
 
 def _raise(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    if tree.level < Level.SAFETY:
+    if tree.level < Command.RAISE_ALARM.level:
         raise Refused(ErrorCode.UNIMPLEMENTED)
     alarm = _read_one(Reader(record))
     if is_new(tree, alarm.subject):
@@ -82,4 +76,12 @@ def _read_one(reader: Reader) -> Alarm:
     return Alarm((reader.ustring() or b"")[:SUBJECT_BYTES_LIMIT], reader.long(), reader.long())
 
 
-INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {RAISE_ALARM: _raise, CLEAR_ALARMS: _clear}
+INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {
+    Command.RAISE_ALARM: _raise,
+    Command.CLEAR_ALARMS: _clear,
+}
+
+
+# Old names, until their users name the enum.
+RAISE_ALARM = Command.RAISE_ALARM
+CLEAR_ALARMS = Command.CLEAR_ALARMS

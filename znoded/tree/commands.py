@@ -2,30 +2,21 @@
 
     head {time, session, attach, sequence, op, length of the identities} · vector<{scheme, id}> · the request record
 
-The record is as the client sent it, without the request header. Beside the clients' own ops there are internal ones,
-which the server never takes from a client:
+A client's request is stored as it was sent, without its header. The op is one of `Command`, or ZooKeeper's own. Three
+of ZooKeeper's are also proposed by the server, with these records:
 
-    createSession     int timeout_ms, buffer password or null (then the cell's secret makes it)
-    ATTACH            int timeout_ms: from here on the session takes commands of this attach only
+    createSession     int timeout_ms, buffer password or null (then the cluster's secret makes it)
     closeSession      of sequence EXPIRY_SEQUENCE: long term; attach and term are those it was decided under
     deleteContainer   ustring path, long mzxid, long pzxid: those it was decided on
-    NEW_TERM          long term, buffer cell secret (kept if there is none yet), buffer options (in force from here on);
-                      from feature level 2 also int level, ustring the leader's version, long keyspace limit
-    DECIDED_RECONFIG  int error or 0, buffer roster, buffer configuration text, buffer the client's own command
-    SET_ROSTER        long time_ms, buffer roster, buffer configuration text
-    TXN               of a member's own session: see `txn_records`
-    RECEIPTS          from feature level 2: pairs of long session, long zxid, up to the end; see `receipts`
-    -40 to -59        of a live migration: see `migration.commands`
-    -60 to -69        from feature level 3, of a tenant's move: see `moves.commands`
-    -70, -71          from feature level 4: see `alarms`
-    SET_MEMORY        from feature level 5: see `memory`
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
+from enum import IntEnum, unique
 
+from znoded.feature_level import Level
 from znoded.jute.primitives import LONG, Reader, encode_ustring, encode_vector
 from znoded.tree.acl import Identity
 
@@ -41,19 +32,94 @@ HEAD_FROM_PREFIX = struct.Struct(f">{HEAD_PREFIX.size}sqii")
 #: Session id and attach. Clients' commands that agree in these must stay in order.
 FLOW_KEY = slice(TIME_BYTES, HEAD_PREFIX.size)
 
-#: The op that begins a leader's term; no number of ZooKeeper's.
-NEW_TERM = -20
-#: A client's reconfig with what its leader made of it, and a leader's own word on who the members are.
-DECIDED_RECONFIG = -21
-SET_ROSTER = -22
-#: A connection takes a session over.
-ATTACH = -23
-#: A write that came by the native API.
-TXN = -24
-#: Which watch events clients have received.
-RECEIPTS = -33
-#: How much memory each voter has for the tree.
-SET_MEMORY = -80
+
+@unique
+class Command(IntEnum):
+    """The ops that znoded adds to ZooKeeper's: the stored number, and the feature level from which it is proposed.
+
+    The server never takes one from a client. Each comment gives the record.
+    """
+
+    level: Level
+
+    def __new__(cls, number: int, level: Level) -> Command:
+        command = int.__new__(cls, number)
+        command._value_, command.level = number, level
+        return command
+
+    #: long term, buffer cluster secret, buffer options; from level 2: int level, ustring version, long keyspace limit.
+    NEW_TERM = -20, Level.BASE
+    #: A reconfig as the leader decided it: int error, buffer membership, buffer its text, buffer the client's command.
+    DECIDED_RECONFIG = -21, Level.BASE
+    #: long time_ms, buffer membership, buffer its text.
+    SET_MEMBERSHIP = -22, Level.BASE
+    #: A connection takes a session over, which then takes commands of this attach only: int timeout_ms.
+    ATTACH = -23, Level.BASE
+    #: A write of the native API: a `TxnRequest`.
+    TXN = -24, Level.BASE
+    #: Which watch events clients have received: pairs of long session, long zxid.
+    RECEIPTS = -33, Level.ONE_ENGINE
+
+    # A live migration. The sequence of these decisions, and of LINK, is the generation that they were made on.
+    #: byte phase (FOLLOWING as the first command of a new cluster, or FROZEN), long term.
+    MIGRATION_BEGIN = -40, Level.ONE_ENGINE
+    #: boolean forced.
+    CUTOVER = -41, Level.ONE_ENGINE
+    #: These three have no record.
+    MIGRATION_THAW = -42, Level.ONE_ENGINE
+    MIGRATION_DISCARD = -43, Level.ONE_ENGINE
+    MIGRATION_FINISH = -44, Level.ONE_ENGINE
+    #: buffer: the text for /zookeeper/config, or null for the cluster's own.
+    SHOW_CONFIG = -45, Level.ONE_ENGINE
+    #: The reason, as text.
+    DIVERGE = -46, Level.ONE_ENGINE
+    #: long link id.
+    LINK = -47, Level.ONE_ENGINE
+    #: long link id, a piece of the difference to ZooKeeper's snapshot (`migration.pieces`).
+    LINK_LOAD = -48, Level.ONE_ENGINE
+    #: long link id, long epoch, long zxid of the snapshot or 0, long writes that the snapshot shows, buffer servers.
+    LINK_UP = -49, Level.ONE_ENGINE
+    #: long link id.
+    LINK_DOWN = -50, Level.ONE_ENGINE
+    #: long link id, `Asked`, ZooKeeper's txn. Session, attach and sequence are those of the command that it answers.
+    LEGACY_TXN = -51, Level.ONE_ENGINE
+    #: No record. It returns from ZooKeeper after all that was committed there; the attach is the proposer's token.
+    BARRIER = -52, Level.ONE_ENGINE
+    #: Bytes for the other members, of no effect on the state.
+    NOTE = -53, Level.ONE_ENGINE
+    #: A `Board`.
+    SET_BOARD = -54, Level.SAFETY
+
+    # A tenant's move. The record of each MOVE_ is a `moves.commands.Step`.
+    #: At the source: `generation` is the present one, `number` the next; the peer is the target.
+    MOVE_FREEZE = -60, Level.TENANT_MOVES
+    #: At the source: the abort.
+    MOVE_THAW = -61, Level.TENANT_MOVES
+    #: At the source: the point of no return. `payload` is the checksum.
+    MOVE_RELEASE = -62, Level.TENANT_MOVES
+    #: At the target: `generation` is the new one, `number` the znodes to come; the peer is the source.
+    MOVE_RECEIVE = -63, Level.TENANT_MOVES
+    #: At the target: `number` is the place of the first item in `payload`.
+    MOVE_LOAD = -64, Level.TENANT_MOVES
+    #: At the target: the tenant becomes writable.
+    MOVE_ACTIVATE = -65, Level.TENANT_MOVES
+    #: At either: remove the paths in `payload`, or end the move if nothing is left.
+    MOVE_PURGE = -66, Level.TENANT_MOVES
+    #: At a cluster that the tenant left: its name is free again.
+    MOVE_FORGET = -67, Level.TENANT_MOVES
+    #: The ids of sessions that are to time out, each a long.
+    END_SESSIONS = -68, Level.TENANT_MOVES
+
+    #: An `Alarm`: ustring subject, long log index, long time_ms.
+    RAISE_ALARM = -70, Level.SAFETY
+    #: A vector of alarms.
+    CLEAR_ALARMS = -71, Level.SAFETY
+    #: long term, then pairs of byte member number, long bytes that this voter has for the tree.
+    SET_MEMORY = -80, Level.HEALING
+
+
+#: As plain ints, for the loops that every request passes: looking up a member of an enum is slower.
+ATTACH, TXN = int(Command.ATTACH), int(Command.TXN)
 #: The sequence of a closeSession that its client did not ask for.
 EXPIRY_SEQUENCE = -1
 
@@ -102,3 +168,12 @@ class IdentityCache:
                 self._known.clear()
             self._known[identities] = known
         return known
+
+
+# Old names, until their users name the enum.
+NEW_TERM = Command.NEW_TERM
+DECIDED_RECONFIG = Command.DECIDED_RECONFIG
+RECEIPTS = Command.RECEIPTS
+SET_MEMORY = Command.SET_MEMORY
+SET_MEMBERSHIP = Command.SET_MEMBERSHIP
+SET_ROSTER = Command.SET_MEMBERSHIP

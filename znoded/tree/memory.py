@@ -2,8 +2,6 @@
 
 The estimate is `Tree.keyspace_bytes` plus `Tree.overhead_bytes`. Its constants cover CPython's objects and hash tables
 at their emptiest. They decide which writes are refused, so changing one needs a new feature level.
-
-    SET_MEMORY    from feature level 5: long term, then pairs of byte member number, long bytes for the tree
 """
 
 from __future__ import annotations
@@ -12,11 +10,10 @@ import struct
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls, size_bytes
-from znoded.tree.commands import SET_MEMORY, encode_command
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
@@ -87,12 +84,12 @@ def load(tree: Tree, encoded: bytes) -> None:
 
 def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
     """Of no effect after `term`: the next leader may know better."""
-    return encode_command(time_ms, 0, 0, 0, SET_MEMORY, b"", LONG.pack(term) + encode(voter_memory))
+    return encode_command(time_ms, 0, 0, 0, Command.SET_MEMORY, b"", LONG.pack(term) + encode(voter_memory))
 
 
 def set_memory(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     """The internal op SET_MEMORY."""
-    if tree.level < Level.HEALING:
+    if tree.level < Command.SET_MEMORY.level:
         raise Refused(ErrorCode.UNIMPLEMENTED)
     if len(record) % _VOTER.size != LONG.size:
         raise Refused(ErrorCode.MARSHALLING_ERROR)

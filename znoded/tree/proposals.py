@@ -9,11 +9,9 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_long, encode_ustring
 from znoded.tree.commands import (
     ATTACH,
-    DECIDED_RECONFIG,
     EXPIRY_SEQUENCE,
     HEAD,
-    NEW_TERM,
-    SET_ROSTER,
+    Command,
     encode_command,
 )
 from znoded.tree.keyspace import UNSET
@@ -58,7 +56,7 @@ def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, 
     if level >= Level.ONE_ENGINE:
         limit_bytes = UNSET if options.keyspace_bytes is None else options.keyspace_bytes
         record += encode_int(level) + encode_ustring(__version__.encode()) + encode_long(limit_bytes)
-    return encode_command(time_ms, 0, 0, 0, NEW_TERM, b"", record)
+    return encode_command(time_ms, 0, 0, 0, Command.NEW_TERM, b"", record)
 
 
 def made_reconfig(command: bytes, roster: bytes, text: bytes) -> bytes:
@@ -75,10 +73,10 @@ def _decided(command: bytes, err: ErrorCode, roster: bytes, text: bytes) -> byte
     """Raises JuteError for bytes that are no command."""
     time_ms, session, attach, sequence, _, _ = Reader(command).unpack(HEAD)
     record = encode_int(err) + encode_buffer(roster) + encode_buffer(text) + encode_buffer(command)
-    return encode_command(time_ms, session, attach, sequence, DECIDED_RECONFIG, b"", record)
+    return encode_command(time_ms, session, attach, sequence, Command.DECIDED_RECONFIG, b"", record)
 
 
 def new_roster(time_ms: int, roster: bytes, text: bytes) -> bytes:
     """Say who the members are; of no effect if the tree knows. `text` is the configuration without its version."""
     record = encode_long(time_ms) + encode_buffer(roster) + encode_buffer(text)
-    return encode_command(time_ms, 0, 0, 0, SET_ROSTER, b"", record)
+    return encode_command(time_ms, 0, 0, 0, Command.SET_MEMBERSHIP, b"", record)

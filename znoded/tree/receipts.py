@@ -9,7 +9,7 @@ import struct
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from znoded.tree.commands import RECEIPTS, encode_command
+from znoded.tree.commands import Command, encode_command
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -29,7 +29,7 @@ def decode(record: bytes) -> dict[int, int]:
 
 def receipts_command(time_ms: int, receipts: Mapping[int, int]) -> bytes:
     """The command that records these zxids, by session id."""
-    return encode_command(time_ms, 0, 0, 0, RECEIPTS, b"", encode(receipts))
+    return encode_command(time_ms, 0, 0, 0, Command.RECEIPTS, b"", encode(receipts))
 
 
 def record_receipts(tree: Tree, session_id: int, attach: int, record: bytes) -> None:

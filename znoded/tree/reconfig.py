@@ -16,7 +16,7 @@ from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import ReconfigRequest
 from znoded.tree import quota
 from znoded.tree.acl import WRITE, Identity, allowed
-from znoded.tree.commands import DECIDED_RECONFIG, HEAD, HEAD_BYTES
+from znoded.tree.commands import HEAD, HEAD_BYTES, Command
 from znoded.tree.refusal import Refused
 from znoded.tree.znode import data_bytes_of, with_data, with_version
 
@@ -115,7 +115,7 @@ def original(command: bytes) -> bytes:
 
 def is_decided(command: bytes) -> bool:
     """Whether the command is a reconfig that its leader decided."""
-    return len(command) >= HEAD_BYTES and HEAD.unpack_from(command)[4] == DECIDED_RECONFIG
+    return len(command) >= HEAD_BYTES and HEAD.unpack_from(command)[4] == Command.DECIDED_RECONFIG
 
 
 def _is_next(session: Session, attach: int, sequence: int) -> bool:

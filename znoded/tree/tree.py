@@ -33,15 +33,11 @@ from znoded.tree.acl import (
 from znoded.tree.child_lists import ChildLists
 from znoded.tree.commands import (
     ATTACH,
-    DECIDED_RECONFIG,
     EXPIRY_SEQUENCE,
     HEAD,
     HEAD_BYTES,
-    NEW_TERM,
-    RECEIPTS,
-    SET_MEMORY,
-    SET_ROSTER,
     TXN,
+    Command,
     IdentityCache,
 )
 from znoded.tree.create import create, create2, create_container, create_ttl
@@ -270,7 +266,7 @@ class Tree:
                 f"the log has a command of type {op} at zxid {self.zxid:#x}, which znoded {__version__} does not know; "
                 "upgrade this member to the newest version that any member of the cluster runs"
             )
-        if op == NEW_TERM:
+        if op == Command.NEW_TERM:
             require_known_level(command[HEAD_BYTES + identities_bytes :])
 
     def move_zxid(self, zxid: int) -> None:
@@ -479,7 +475,7 @@ CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
         Op.CREATE_CONTAINER: create_container,
         Op.CREATE_TTL: create_ttl,
         Op.CLOSE_SESSION: close_session,
-        DECIDED_RECONFIG: decided_reconfig,
+        Command.DECIDED_RECONFIG: decided_reconfig,
         TXN: txn,
         Op.SYNC: begin.sync,
     }.items()
@@ -491,11 +487,11 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     Op.CREATE_SESSION: create_session,
     Op.CLOSE_SESSION: expire_session,
     Op.DELETE_CONTAINER: delete_container,
-    NEW_TERM: begin_term,
-    SET_ROSTER: set_roster,
+    Command.NEW_TERM: begin_term,
+    Command.SET_MEMBERSHIP: set_roster,
     ATTACH: attach_session,
-    RECEIPTS: record_receipts,
-    SET_MEMORY: memory.set_memory,
+    Command.RECEIPTS: record_receipts,
+    Command.SET_MEMORY: memory.set_memory,
     **begin.INTERNAL_OPS,
     **move_commands.INTERNAL_OPS,
     **alarms.INTERNAL_OPS,

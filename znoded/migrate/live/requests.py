@@ -23,9 +23,9 @@ from znoded.jute.records import (
     SetAclRequest,
     SetDataRequest,
 )
-from znoded.tree.commands import ATTACH, DECIDED_RECONFIG
+from znoded.tree.commands import ATTACH, Command
 from znoded.tree.create import MAX_TTL_MS
-from znoded.tree.migration.commands import BARRIER, CUTOVER, Asked
+from znoded.tree.migration.commands import Asked
 from znoded.tree.refusal import Refused
 
 PLACEHOLDER = MultiRequest(((Op.CHECK, CheckRequest(b"/", -1)),)).encode()
@@ -96,9 +96,9 @@ def _request(op: int, record: bytes, abilities: Abilities) -> Request:
         return _placeholder(op, detail=encode_ustring(None if path is None else readable(path)))
     if op == ATTACH:
         return _placeholder(op, detail=encode_int(reader.int()))
-    if op in (BARRIER, CUTOVER):
+    if op in (Command.BARRIER, Command.CUTOVER):
         return _placeholder(op, detail=record)
-    if op == DECIDED_RECONFIG:  # one that was refused: the others are not forwarded
+    if op == Command.DECIDED_RECONFIG:  # one that was refused: the others are not forwarded
         return _placeholder(op, reader.int())
     raise Refused(ErrorCode.RECONFIG_DISABLED if op == Op.RECONFIG else ErrorCode.UNIMPLEMENTED)
 

@@ -18,18 +18,14 @@ from znoded.net.reactor.interface import wall_ms
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Position, ProxyStatus, Welcome
 from znoded.status.cluster_survey import TOO_OLD, Neighbour, Place
-from znoded.tree.alarms import RAISE_ALARM
 from znoded.tree.commands import (
     ATTACH,
-    DECIDED_RECONFIG,
     EXPIRY_SEQUENCE,
     HEAD,
     HEAD_BYTES,
-    RECEIPTS,
+    Command,
     with_time,
 )
-from znoded.tree.migration.commands import BARRIER
-from znoded.tree.moves.commands import END_SESSIONS
 from znoded.tree.rows import Row, copy_rows
 from znoded.tree.tree import CLIENT_OPS
 from znoded.zab_raft.membership.members import Membership
@@ -43,7 +39,8 @@ log = Logger()
 #: The commands that a proxy may propose. Terms, membership, expiries and sweeps are for the leader to decide.
 ALLOWED_OPS = {
     Kind.PROPOSE: frozenset(
-        {*CLIENT_OPS, RECEIPTS, BARRIER, END_SESSIONS, RAISE_ALARM} - {DECIDED_RECONFIG, int(Op.RECONFIG)}
+        {*CLIENT_OPS, Command.RECEIPTS, Command.BARRIER, Command.END_SESSIONS, Command.RAISE_ALARM}
+        - {Command.DECIDED_RECONFIG, int(Op.RECONFIG)}
     ),
     Kind.ATTACH: frozenset({ATTACH}),
     Kind.CHANGE: frozenset({int(Op.RECONFIG)}),

@@ -19,7 +19,7 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.txns import Txn, decode_txn
 from znoded.tree import quota
-from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, NEW_TERM
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands as ops
 from znoded.tree.migration.begin import UNBORN_ZXID, freeze
@@ -38,10 +38,10 @@ from znoded.tree.tree import CLIENT_OPS, Applied, Tree
 Run: TypeAlias = tuple[Iterable[bytes], Iterator[Applied]]
 
 _OP = slice(32, 36)
-_OWN_OPS = frozenset(op.to_bytes(4, signed=True) for op in (*ops.OPS, NEW_TERM))
+_OWN_OPS = frozenset(op.to_bytes(4, signed=True) for op in (*ops.OPS, Command.NEW_TERM))
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
 #: Stands for an entry that answers nobody, so that its events are delivered.
-_NOBODY = HEAD.pack(0, 0, 0, 0, ops.NOTE, 0)
+_NOBODY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
 
 
 def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: Listener) -> Iterator[Run]:
@@ -116,24 +116,24 @@ class _Entry:
             return
         reader = Reader(command, HEAD_BYTES + identities_bytes)
         if op in CLIENT_OPS and sequence != EXPIRY_SEQUENCE:
-            if op == DECIDED_RECONFIG and command.startswith(bytes(4), reader.position):
+            if op == Command.DECIDED_RECONFIG and command.startswith(bytes(4), reader.position):
                 yield _one(command, self._apply_natively, command)  # Raft has changed the members already
             else:
                 yield from self._admit(self._index, command)
-        elif op in (Op.CREATE_SESSION, ATTACH, ops.BARRIER):
+        elif op in (Op.CREATE_SESSION, ATTACH, Command.BARRIER):
             yield from self._admit(self._index, command)
         elif op in (Op.CLOSE_SESSION, Op.DELETE_CONTAINER):
             yield _refused(command, ErrorCode.SESSION_MOVED)  # the cell neither expires nor sweeps
         elif op not in ops.OPS:
             yield _one(command, self._apply_natively, command)
-        elif op == ops.NOTE:
+        elif op == Command.NOTE:
             self._listener.noted(command[reader.position :])
         else:
             with suppress(JuteError):
-                if op in (ops.LOAD, ops.LINK_UP, ops.LINK_DOWN, ops.LEGACY_TXN):
+                if op in (Command.LINK_LOAD, Command.LINK_UP, Command.LINK_DOWN, Command.LEGACY_TXN):
                     if migration.link and reader.long() == migration.link:
                         yield from self._from_link(op, session_id, attach, sequence, reader)
-                elif op == ops.SET_BOARD:
+                elif op == Command.SET_BOARD:
                     if (board := Board.decode(reader)).version == migration.board.version + 1:
                         # A cutover that was checked before an undo began has no effect.
                         migration.generation += board.is_undoing != migration.board.is_undoing
@@ -150,7 +150,7 @@ class _Entry:
         if tree.nodes[CONFIG] is not config:
             self._migration.own_config = None
             tree.history.log.drop_all(tree.zxid)  # the change has no revision of its own
-        if HEAD.unpack_from(command)[4] == NEW_TERM:
+        if HEAD.unpack_from(command)[4] == Command.NEW_TERM:
             end_link(tree, self._migration, self._listener)
         return applied
 
@@ -161,7 +161,7 @@ class _Entry:
         migration = self._migration
         _, session_id, attach, sequence, op, _ = HEAD.unpack_from(command)
         if migration.phase is Phase.OWN:
-            if op == ops.BARRIER:
+            if op == Command.BARRIER:
                 self._listener.barrier_passed(attach)
             else:  # it was held, and gets a zxid of its own
                 self._tree.move_zxid(self._tree.zxid + 1)
@@ -174,7 +174,7 @@ class _Entry:
             yield _refused(command, ErrorCode.SESSION_MOVED)
         else:
             try:
-                if op == ops.BARRIER or self._is_next(session_id, attach, sequence, op):
+                if op == Command.BARRIER or self._is_next(session_id, attach, sequence, op):
                     self._listener.forward(migration.link, index, command)
             except Refused as refused:
                 yield _refused(command, refused.err)
@@ -223,31 +223,31 @@ class _Entry:
         tree, migration, listener = self._tree, self._migration, self._listener
         phase = migration.phase
         is_zookeepers = phase in (Phase.FOLLOWING, Phase.DIVERGED)
-        if op == ops.LINK:
+        if op == Command.LINK:
             self._link(reader.long())
-        elif op == ops.CUTOVER and is_zookeepers:
+        elif op == Command.CUTOVER and is_zookeepers:
             self._cutover(time_ms, command, reader.boolean())
-        elif op == ops.DIVERGE and phase in (Phase.FOLLOWING, Phase.FROZEN):
+        elif op == Command.DIVERGE and phase in (Phase.FOLLOWING, Phase.FROZEN):
             diverge(tree, migration, listener, command[reader.position :])
-        elif op == ops.DISCARD and is_zookeepers:
+        elif op == Command.MIGRATION_DISCARD and is_zookeepers:
             end_link(tree, migration, listener)
             migration.phase, migration.reason, migration.is_loading = Phase.FOLLOWING, b"", True
             migration.legacy_zxid, migration.epoch, migration.digest = 0, 0, None
             listener.phase_changed()
-        elif op == ops.SHOW_CONFIG and phase is Phase.FOLLOWING:
+        elif op == Command.SHOW_CONFIG and phase is Phase.FOLLOWING:
             show_config(tree, migration, time_ms, text := reader.buffer())
             migration.generation += 1
             if text is not None:
                 listener.retreated()
-        elif op == ops.BEGIN and phase is Phase.OWN and reader.unpack(ops.BEGINNING)[0] == Phase.FROZEN:
+        elif op == Command.MIGRATION_BEGIN and phase is Phase.OWN and reader.unpack(ops.BEGINNING)[0] == Phase.FROZEN:
             if not tree.kept:
                 freeze(tree, migration)
                 listener.phase_changed()
-        elif op == ops.THAW and phase is Phase.FROZEN:
+        elif op == Command.MIGRATION_THAW and phase is Phase.FROZEN:
             take_over(tree, migration, listener, time_ms, may_lack_writes=False)
             tree.migration = None if migration.was_finished else migration
             yield from self._release()
-        elif op == ops.FINISH and phase is Phase.OWN:
+        elif op == Command.MIGRATION_FINISH and phase is Phase.OWN:
             tree.migration = None
             listener.phase_changed()
         yield _refused(_NOBODY, 0)
@@ -276,18 +276,18 @@ class _Entry:
 
     def _from_link(self, op: int, session_id: int, attach: int, sequence: int, reader: Reader) -> Iterator[Run]:
         tree, migration, listener = self._tree, self._migration, self._listener
-        if op == ops.LEGACY_TXN:
+        if op == Command.LEGACY_TXN:
             asked = Asked.decode(reader)
             yield from self._txn(decode_txn(reader.data[reader.position :]), asked, session_id, attach, sequence)
-        elif op == ops.LINK_DOWN:
+        elif op == Command.LINK_DOWN:
             end_link(tree, migration, listener)
-        elif op == ops.LINK_UP and not migration.is_up:
+        elif op == Command.LINK_UP and not migration.is_up:
             epoch, snapshot_zxid, stray_writes = reader.unpack(ops.SYNCED)
             migration.servers = reader.buffer() or b""
             migration.stray_writes += stray_writes
             self._link_up(epoch, snapshot_zxid)
             yield from self._release()
-        elif op == ops.LOAD and migration.phase is Phase.FOLLOWING and not migration.is_up:
+        elif op == Command.LINK_LOAD and migration.phase is Phase.FOLLOWING and not migration.is_up:
             drop_clients(tree, migration, listener)
             migration.is_loading = True
             try:
@@ -334,13 +334,13 @@ class _Entry:
         op = asked.op
         if not op and txn.op in (Op.CREATE_SESSION, Op.CLOSE_SESSION):
             op, session_id, attach, sequence = txn.op, txn.session, 0, EXPIRY_SEQUENCE
-        answered = HEAD.pack(0, session_id, attach, sequence, op or ops.NOTE, 0)
+        answered = HEAD.pack(0, session_id, attach, sequence, op or Command.NOTE, 0)
         yield _one(answered, self._commit, txn, asked, session_id, attach, sequence)
         if migration.phase is Phase.DIVERGED:
             return
-        if op == ops.BARRIER:
+        if op == Command.BARRIER:
             listener.barrier_passed(attach)
-        elif op == ops.CUTOVER and migration.is_holding:
+        elif op == Command.CUTOVER and migration.is_holding:
             is_forced = asked.detail == b"\1"
             if is_forced or all(session.sequence != ELSEWHERE for session in tree.sessions.values()):
                 take_over(tree, migration, listener, txn.time_ms, may_lack_writes=False)

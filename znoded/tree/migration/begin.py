@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_ustring, readable
+from znoded.tree.commands import Command
 from znoded.tree.jumps import EPOCH_SHIFT
-from znoded.tree.migration.commands import BEGIN, BEGINNING, OPS
+from znoded.tree.migration.commands import BEGINNING, OPS
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.refusal import Refused
 
@@ -56,4 +57,4 @@ def _too_late(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
-INTERNAL_OPS = {op: _begin if op == BEGIN else _too_late for op in OPS}
+INTERNAL_OPS = {int(op): _begin if op == Command.MIGRATION_BEGIN else _too_late for op in OPS}

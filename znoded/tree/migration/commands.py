@@ -1,27 +1,4 @@
-"""The commands of a live migration (feature level 2), with the head of `tree.commands`.
-
-An operator's decision has the generation that it was made on as its sequence:
-
-    BEGIN        byte phase: FOLLOWING as the first command of a new cell, or FROZEN; long term
-    CUTOVER      boolean forced
-    THAW, DISCARD, FINISH
-    SHOW_CONFIG  buffer: the text for /zookeeper/config, or null for the cell's own
-    DIVERGE      why
-
-Those of a link begin with its id:
-
-    LINK         the generation is its sequence; LOAD and LEGACY_TXN follow
-    LOAD         a piece of the difference to ZooKeeper's snapshot (see `pieces`)
-    LINK_UP      long epoch, long zxid of the snapshot or 0, long writes that the snapshot shows, buffer servers
-    LINK_DOWN
-    LEGACY_TXN   `Asked`, then ZooKeeper's txn; session, attach and sequence are those of the command that it answers
-
-Any member may propose:
-
-    BARRIER      comes back from ZooKeeper behind all that it had committed; the attach is the proposer's token
-    NOTE         bytes for the other members, of no effect on the state
-    SET_BOARD    a `Board` (feature level 4)
-"""
+"""The records of the commands of a live migration, whose layouts are in `Command`."""
 
 from __future__ import annotations
 
@@ -29,14 +6,11 @@ import struct
 from typing import NamedTuple
 
 from znoded.jute.primitives import Reader, encode_boolean, encode_buffer, encode_long
-from znoded.tree.commands import encode_command
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.migration.board import Board
 from znoded.tree.migration.state import Phase
 
-BEGIN, CUTOVER, THAW, DISCARD, FINISH, SHOW_CONFIG, DIVERGE = range(-40, -47, -1)
-LINK, LOAD, LINK_UP, LINK_DOWN, LEGACY_TXN = range(-47, -52, -1)
-BARRIER, NOTE, SET_BOARD = -52, -53, -54
-OPS = range(SET_BOARD, BEGIN + 1)
+OPS = frozenset(op for op in Command if Command.SET_BOARD <= op <= Command.MIGRATION_BEGIN)
 LINK_COUNT_BITS = 32
 
 BEGINNING = struct.Struct(">Bq")
@@ -72,34 +46,54 @@ def decision(time_ms: int, op: int, generation: int, record: bytes = b"") -> byt
 
 def begin(time_ms: int, phase: Phase, term: int, generation: int = 0) -> bytes:
     """Make a new cell follow, or freeze one that orders its own writes."""
-    return decision(time_ms, BEGIN, generation, BEGINNING.pack(phase, term))
+    return decision(time_ms, Command.MIGRATION_BEGIN, generation, BEGINNING.pack(phase, term))
 
 
 def cutover(time_ms: int, generation: int, is_forced: bool) -> bytes:
     """Hold new commands and send the marker, whose txn makes the switch."""
-    return decision(time_ms, CUTOVER, generation, encode_boolean(is_forced))
+    return decision(time_ms, Command.CUTOVER, generation, encode_boolean(is_forced))
 
 
 def of_link(op: int, link: int, record: bytes = b"", generation: int = 0) -> bytes:
-    """LINK, LOAD, LINK_UP or LINK_DOWN."""
+    """LINK, LINK_LOAD, LINK_UP or LINK_DOWN."""
     return decision(0, op, generation, encode_long(link) + record)
 
 
 def legacy_txn(link: int, session: int, attach: int, sequence: int, asked: Asked, txn: bytes) -> bytes:
     """A txn that ZooKeeper committed. The time that counts is in the txn."""
-    return encode_command(0, session, attach, sequence, LEGACY_TXN, b"", encode_long(link) + asked.encode() + txn)
+    return encode_command(
+        0, session, attach, sequence, Command.LEGACY_TXN, b"", encode_long(link) + asked.encode() + txn
+    )
 
 
 def barrier(time_ms: int, token: int) -> bytes:
     """Ask for a txn behind all that ZooKeeper has committed."""
-    return encode_command(time_ms, 0, token, 0, BARRIER, b"", b"")
+    return encode_command(time_ms, 0, token, 0, Command.BARRIER, b"", b"")
 
 
 def note(time_ms: int, payload: bytes) -> bytes:
     """Tell every member something."""
-    return encode_command(time_ms, 0, 0, 0, NOTE, b"", payload)
+    return encode_command(time_ms, 0, 0, 0, Command.NOTE, b"", payload)
 
 
 def set_board(time_ms: int, board: Board) -> bytes:
     """Replace the board of the version before this one."""
-    return encode_command(time_ms, 0, 0, 0, SET_BOARD, b"", board.encode())
+    return encode_command(time_ms, 0, 0, 0, Command.SET_BOARD, b"", board.encode())
+
+
+# Old names, until their users name the enum.
+BEGIN = Command.MIGRATION_BEGIN
+CUTOVER = Command.CUTOVER
+THAW = Command.MIGRATION_THAW
+DISCARD = Command.MIGRATION_DISCARD
+FINISH = Command.MIGRATION_FINISH
+LOAD = Command.LINK_LOAD
+SHOW_CONFIG = Command.SHOW_CONFIG
+DIVERGE = Command.DIVERGE
+LINK = Command.LINK
+LINK_UP = Command.LINK_UP
+LINK_DOWN = Command.LINK_DOWN
+LEGACY_TXN = Command.LEGACY_TXN
+BARRIER = Command.BARRIER
+NOTE = Command.NOTE
+SET_BOARD = Command.SET_BOARD

@@ -1,16 +1,6 @@
 """The commands of a move, from feature level 3. Each names the move and the generation that it was decided on.
 
 So a command that is repeated, or comes late, changes nothing. The record is a `Step`; `state` has the phases.
-
-    FREEZE        source. `generation` is the present one, `number` the next; the peer is the target
-    THAW          source: the abort
-    RELEASE       source: the point of no return. `payload` is the checksum
-    RECEIVE       target. `generation` is the new one, `number` the znodes to come; the peer is the source
-    LOAD          target. `number` is the place of the first item in `payload`
-    ACTIVATE      target: the tenant is writable
-    PURGE         either: remove the paths in `payload`, or end the move if nothing is left
-    FORGET        a cell that the tenant left: the name is free again
-    END_SESSIONS  any cell. The record is only session ids
 """
 
 from __future__ import annotations
@@ -24,7 +14,7 @@ from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_buffer
 from znoded.tree import keyspace, memory
-from znoded.tree.commands import encode_command
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.moves import znodes
 from znoded.tree.moves.copy import Item
 from znoded.tree.moves.state import NOTICES, Phase, Placement, decode_sessions, encode_sessions, roots_of, tenant_of
@@ -36,7 +26,7 @@ from znoded.tree.znode import STAT_BYTES, last_zxid_of, owner_of, parsed_stat
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-FREEZE, THAW, RELEASE, RECEIVE, LOAD, ACTIVATE, PURGE, FORGET, END_SESSIONS = range(-60, -69, -1)
+
 #: In one END_SESSIONS.
 SESSIONS_MOST = 2_000
 #: No number of a step is above this, so that zxids and generations keep room to grow.
@@ -47,9 +37,9 @@ _NUMBERS = struct.Struct(">5Q")
 
 
 class Step(NamedTuple):
-    """The record of a command. With RECEIVE and ACTIVATE, `zxid` and `lead` (see `jumps`) are the source's.
+    """The record of a command. With MOVE_RECEIVE and MOVE_ACTIVATE, `zxid` and `lead` are the source's.
 
-    With FREEZE, `lead` is the target's.
+    With MOVE_FREEZE, `lead` (see `jumps`) is the target's.
     """
 
     name: bytes
@@ -86,7 +76,7 @@ def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
 def end_sessions(time_ms: int, session_ids: list[int]) -> list[bytes]:
     """The commands that make these sessions time out."""
     batches = (session_ids[start : start + SESSIONS_MOST] for start in range(0, len(session_ids), SESSIONS_MOST))
-    return [encode_command(time_ms, 0, 0, 0, END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
+    return [encode_command(time_ms, 0, 0, 0, Command.END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
 
 
 def why_no_moves(tree: Tree) -> str:
@@ -256,13 +246,25 @@ def _end_sessions(tree: Tree, session_id: int, attach: int, record: bytes) -> No
 
 
 INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {
-    FREEZE: partial(_apply, _freeze),
-    THAW: partial(_apply, _thaw),
-    RELEASE: partial(_apply, _release),
-    RECEIVE: partial(_apply, _receive),
-    LOAD: partial(_apply, _load),
-    ACTIVATE: partial(_apply, _activate),
-    PURGE: partial(_apply, _purge),
-    FORGET: partial(_apply, _forget),
-    END_SESSIONS: _end_sessions,
+    Command.MOVE_FREEZE: partial(_apply, _freeze),
+    Command.MOVE_THAW: partial(_apply, _thaw),
+    Command.MOVE_RELEASE: partial(_apply, _release),
+    Command.MOVE_RECEIVE: partial(_apply, _receive),
+    Command.MOVE_LOAD: partial(_apply, _load),
+    Command.MOVE_ACTIVATE: partial(_apply, _activate),
+    Command.MOVE_PURGE: partial(_apply, _purge),
+    Command.MOVE_FORGET: partial(_apply, _forget),
+    Command.END_SESSIONS: _end_sessions,
 }
+
+
+# Old names, until their users name the enum.
+FREEZE = Command.MOVE_FREEZE
+THAW = Command.MOVE_THAW
+RELEASE = Command.MOVE_RELEASE
+RECEIVE = Command.MOVE_RECEIVE
+LOAD = Command.MOVE_LOAD
+ACTIVATE = Command.MOVE_ACTIVATE
+PURGE = Command.MOVE_PURGE
+FORGET = Command.MOVE_FORGET
+END_SESSIONS = Command.END_SESSIONS
