@@ -10,7 +10,7 @@ from znoded.tree.commands import Command, encode_command
 from znoded.tree.migration.board import Board
 from znoded.tree.migration.state import Phase
 
-OPS = frozenset(op for op in Command if Command.SET_BOARD <= op <= Command.MIGRATION_BEGIN)
+OPS = tuple(op for op in Command if Command.SET_BOARD <= op <= Command.MIGRATION_BEGIN)
 LINK_COUNT_BITS = 32
 
 BEGINNING = struct.Struct(">Bq")
