@@ -11,7 +11,7 @@ PACKAGE = ROOT / "znoded"
 LAYERS = [
     {"addresses", "atomic_file", "backoff", "forks", "input_files", "multiplex", "platforms", "units", "volume",
      "word_client"},
-    {"jute", "net", "config", "feature_level", "metrics", "path_index", "fair_queue"},
+    {"jute", "net", "config", "feature_level", "login_schemes", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
+from itertools import starmap
 from typing import Any, NamedTuple
 
 from twisted.logger import Logger
@@ -18,8 +19,9 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import CreateFlags, EventType, Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
+from znoded.login_schemes import IP, scheme_of
 from znoded.process.log_file import LogFile
-from znoded.tree.acl import digest_id
+from znoded.tree.acl import public_id
 from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, Command
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.txn_records import NONE_FAILED, Kind, TxnReply, TxnRequest
@@ -108,9 +110,9 @@ class AuditLog:
             command = record.buffer() or command
         reader = Reader(command[HEAD_BYTES:])
         identities = [(reader.buffer(), reader.buffer() or b"") for _ in range(reader.int())]
-        names = (_digest_user(name) if scheme == b"digest" else name for scheme, name in identities)
+        names = (b"x" if name is None else name for name in starmap(public_id, identities))
         user = b",".join(name for name in names if name.strip())
-        address = next((name for scheme, name in identities if scheme == b"ip"), None)
+        address = next((name for scheme, name in identities if scheme == IP.name), None)
         try:
             entries = list(_entries(op, record, error, Reader(reply), changes))
         except JuteError:
@@ -202,16 +204,10 @@ def _of_transaction(request: TxnRequest, reply: TxnReply | None, changes: Change
 def _acl_text(entry: Acl) -> bytes:
     letters = "".join(letter for permission, letter in _PERMISSIONS.items() if entry.perms & permission)
     acl_id = entry.id or b""
-    if entry.scheme == b"digest" and not _HASHED.fullmatch(acl_id):  # a common mistake: the password for its hash
+    if scheme_of(entry.scheme).has_hash and not _HASHED.fullmatch(acl_id):  # a common mistake: a password
         user, colon, _ = acl_id.partition(b":")
         acl_id = user + b":x" if colon else b"x"
     return b":".join((entry.scheme or b"", acl_id, letters.encode()))
-
-
-def _digest_user(identity: bytes) -> bytes:
-    """Credentials without a colon are their own user name, which is then the whole secret."""
-    user = identity.partition(b":")[0]
-    return b"x" if digest_id(user) == identity else user
 
 
 def _hex(session_id: int) -> str:

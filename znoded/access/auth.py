@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hmac
 import secrets
+from collections.abc import Callable
 from functools import lru_cache
-from typing import Literal, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 from twisted.logger import Logger
 
@@ -15,16 +16,17 @@ from znoded.access.operator import is_operator_token
 from znoded.access.sasl import DigestMd5Server, SaslFailure
 from znoded.config import AuthConfig
 from znoded.jute.records import AuthRequest
-from znoded.tree.acl import SUPER, Identity, digest_id
+from znoded.login_schemes import DIGEST, IP, OPERATOR, SASL
+from znoded.tree.acl import SUPER, Identities, digest_id
 from znoded.tree.commands import encode_identities
 
 NONCE_BYTES = 32
-ENSEMBLE = b"ensemble"
+ENSEMBLE, READS = b"ensemble", b"reads"
 READ_MODES = (b"linearizable", b"serializable")
 
 
 class AuthFailed(Exception):
-    """The client is not who it says, or says it in a scheme that is unknown here."""
+    """The client gave wrong credentials, or an unknown scheme."""
 
 
 class SaslClient(Protocol):
@@ -32,42 +34,60 @@ class SaslClient(Protocol):
 
     sasl: DigestMd5Server | GssapiServer | None
 
-    def add_identities(self, gained: tuple[Identity, ...]) -> None: ...
+    def add_identities(self, gained: Identities) -> None: ...
 
 
-def initial_identities(host: str, config: AuthConfig) -> tuple[Identity, ...]:
+def initial_identities(host: str, config: AuthConfig) -> Identities:
     """What a client is before it authenticates. Commands carry identities, so all members agree on `skip_acl`."""
-    address = (b"ip", host.encode())
+    address = (IP.name, host.encode())
     return (address, SUPER) if config.skip_acl else (address,)
 
 
-def authenticate(
-    request: AuthRequest, host: str, config: AuthConfig, data_dir: str | None = None
-) -> tuple[Identity, ...]:
-    """The identities that an auth request gives. Raises AuthFailed.
+class _Login(NamedTuple):
+    """An auth request's credentials, the client's address, and what the server has to check them against."""
 
-    Beside ZooKeeper's schemes there is `reads`, which gives no identity: see `reads_serializable`; and
-    `operator`, which makes the superuser of whoever has the operator token of `data_dir`.
-    """
-    if request.scheme == b"digest":
-        if request.auth is None:
-            raise AuthFailed("digest needs user:password")
-        identity = digest_id(request.auth)
-        is_super = config.super_digest is not None and hmac.compare_digest(identity, config.super_digest.encode())
-        return ((b"digest", identity), SUPER) if is_super else ((b"digest", identity),)
-    if request.scheme == b"operator":
-        if not is_operator_token(data_dir, request.auth or b""):
-            raise AuthFailed("this is not the operator token of this server")
-        return (SUPER,)
-    if request.scheme == b"ip":
-        return ((b"ip", host.encode()),)
-    if request.scheme == ENSEMBLE:
-        return ()  # see `check_ensemble`
-    if request.scheme == b"reads":
-        if request.auth not in READ_MODES:
-            raise AuthFailed("reads must be linearizable or serializable")
-        return ()
-    raise AuthFailed("its scheme must be digest, ip, ensemble, reads or operator")
+    credentials: bytes | None
+    host: str
+    config: AuthConfig
+    data_dir: str | None
+
+
+def _by_digest(login: _Login) -> Identities:
+    if login.credentials is None:
+        raise AuthFailed("digest needs user:password")
+    name, super_digest = digest_id(login.credentials), login.config.super_digest
+    is_super = super_digest is not None and hmac.compare_digest(name, super_digest.encode())
+    return ((DIGEST.name, name), SUPER) if is_super else ((DIGEST.name, name),)
+
+
+def _by_operator_token(login: _Login) -> Identities:
+    if not is_operator_token(login.data_dir, login.credentials or b""):
+        raise AuthFailed("this is not the operator token of this server")
+    return (SUPER,)
+
+
+def _read_mode(login: _Login) -> Identities:
+    if login.credentials not in READ_MODES:
+        raise AuthFailed("reads must be linearizable or serializable")
+    return ()
+
+
+#: What an auth request gives, by its scheme. Two give no identity: see `check_ensemble` and `reads_serializable`.
+_LOGINS: dict[bytes, Callable[[_Login], Identities]] = {
+    DIGEST.name: _by_digest,
+    IP.name: lambda login: ((IP.name, login.host.encode()),),
+    ENSEMBLE: lambda login: (),
+    READS: _read_mode,
+    OPERATOR.name: _by_operator_token,
+}
+
+
+def authenticate(request: AuthRequest, host: str, config: AuthConfig, data_dir: str | None = None) -> Identities:
+    """The identities that an auth request gives. `data_dir` has the operator token. Raises AuthFailed."""
+    if request.scheme not in _LOGINS:
+        *others, last = map(bytes.decode, _LOGINS)
+        raise AuthFailed(f"its scheme must be {', '.join(others)} or {last}")
+    return _LOGINS[request.scheme](_Login(request.auth, host, config, data_dir))
 
 
 def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success", "skip", "fail"]:
@@ -79,10 +99,10 @@ def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success
 
 def reads_serializable(request: AuthRequest) -> bool | None:
     """What an auth request says on how fresh the connection's reads must be; None if it is about something else."""
-    return request.auth == b"serializable" if request.scheme == b"reads" else None
+    return request.auth == b"serializable" if request.scheme == READS else None
 
 
-def require_room(held: tuple[Identity, ...], gained: tuple[Identity, ...], limit_bytes: int) -> None:
+def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None:
     """Every command of a connection carries its identities: raise AuthFailed if these become more than may be."""
     size_bytes = sum(len(scheme) + len(name) for scheme, name in {*held, *gained})
     if size_bytes > limit_bytes:
@@ -93,7 +113,7 @@ def require_room(held: tuple[Identity, ...], gained: tuple[Identity, ...], limit
 
 
 @lru_cache(maxsize=4096)
-def with_identities(held: tuple[Identity, ...], gained: tuple[Identity, ...]) -> tuple[tuple[Identity, ...], bytes]:
+def with_identities(held: Identities, gained: Identities) -> tuple[Identities, bytes]:
     """The identities after `gained` came to `held`, and their record as commands carry it.
 
     Cached: most clients are alike.
@@ -134,5 +154,5 @@ def sasl_step(connection: SaslClient, token: bytes, config: AuthConfig) -> bytes
     user = connection.sasl.authorization_id
     if user is not None:
         connection.sasl = None
-        connection.add_identities(with_superuser((b"sasl", user), config))
+        connection.add_identities(with_superuser((SASL.name, user), config))
     return answer

@@ -6,18 +6,17 @@ import hmac
 from collections.abc import Iterable
 
 from znoded.config import AuthConfig
+from znoded.login_schemes import SASL
 from znoded.tree.acl import SUPER, Identity
-
-SASL_SUPERUSER = (b"sasl", b"super")
 
 
 def with_superuser(identity: Identity, config: AuthConfig) -> tuple[Identity, ...]:
-    """What a proven SASL or x509 identity comes to.
+    """A verified identity, with SUPER if the configuration makes it a superuser.
 
     The name `super` counts only if the operator has made that user: Kerberos principals are named by somebody else.
     """
     is_named = b":".join(identity).decode(errors="replace") in config.superusers
-    is_super = is_named or (identity == SASL_SUPERUSER and "super" in config.sasl_users)
+    is_super = is_named or (identity == (SASL.name, SASL.wildcard) and SASL.wildcard.decode() in config.sasl_users)
     return (identity, SUPER) if is_super else (identity,)
 
 
@@ -27,7 +26,7 @@ def sasl_identities(user_password: bytes, config: AuthConfig) -> tuple[Identity,
     known = config.sasl_users.get(user.decode(errors="replace"))
     if known is None or not hmac.compare_digest(known.encode(), password):
         return ()
-    return with_superuser((b"sasl", user), config)
+    return with_superuser((SASL.name, user), config)
 
 
 def has_required(identities: Iterable[Identity], config: AuthConfig) -> bool:

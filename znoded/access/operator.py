@@ -21,6 +21,7 @@ from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
 from znoded.config import AuthConfig
 from znoded.input_files import secret_text
+from znoded.login_schemes import SASL
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import ClientLog
 from znoded.tree.acl import SUPER, Identity, digest_id
@@ -119,7 +120,7 @@ class OperatorAccess:
             request.kerberos_name, answer = accept_negotiate(value.strip(), self.auth.kerberos)
             if answer:
                 request.setHeader(b"www-authenticate", b"Negotiate " + answer)
-        return with_superuser((b"sasl", request.kerberos_name), self.auth)
+        return with_superuser((SASL.name, request.kerberos_name), self.auth)
 
     def is_operator(self, request: LimitedRequest) -> bool:
         """Whether a request has the token, or a superuser's password, certificate or Kerberos ticket."""

@@ -7,6 +7,7 @@ from typing import Any
 from znoded.access.logins import with_superuser
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
+from znoded.login_schemes import X509
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
 from znoded.net.tls.distinguished_name import subject_of
@@ -47,8 +48,8 @@ def certificate_identities(transport: Any, config: AuthConfig) -> tuple[Identity
     if certificate is None:
         return ()
     own = certificate.to_cryptography()
-    identity = (b"x509", subject_rfc2253(own))
-    names = [name.removeprefix("x509:") for name in config.superusers if name.startswith("x509:")]
+    identity = (X509.name, subject_rfc2253(own))
+    names = [name for scheme, _, name in (each.partition(":") for each in config.superusers) if scheme == X509.text]
     if any(is_printed_as(subject_of(own.tbs_certificate_bytes), name) for name in names):
         return identity, SUPER
     return with_superuser(identity, config)

@@ -20,6 +20,7 @@ from znoded.config import AuthConfig, Config
 from znoded.config.schema import ClientConfig
 from znoded.config.values import place_of
 from znoded.jute.records import AuthRequest
+from znoded.login_schemes import DIGEST, IP, X509
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.tls.contexts import ReloadingContext, TlsFilesError
@@ -69,9 +70,9 @@ class Viewers:
         config = self._config()
         try:
             identities = self._by_header(request, config.auth) + self._by_certificate(request)
-            if needs_certificate(config.client, request.getHost()) and b"x509" not in dict(identities):
+            if needs_certificate(config.client, request.getHost()) and X509.name not in dict(identities):
                 raise auth.AuthFailed(NEEDS_CERTIFICATE)
-            if "ip" not in config.auth.require and not logins.has_required(identities, config.auth):
+            if IP.text not in config.auth.require and not logins.has_required(identities, config.auth):
                 raise auth.AuthFailed(logins.what_is_required(config.auth))
         except auth.AuthFailed as failed:
             if request.getHeader(b"authorization") is not None:
@@ -115,7 +116,7 @@ class Viewers:
                 raise auth.AuthFailed("the Basic credentials are not base64") from None
         elif scheme.lower() != b"digest":
             raise auth.AuthFailed("the Authorization scheme must be Basic or Bearer")
-        identities = auth.authenticate(AuthRequest(0, b"digest", value), "", config)
+        identities = auth.authenticate(AuthRequest(0, DIGEST.name, value), "", config)
         return (*identities, *logins.sasl_identities(value, config))
 
 

@@ -8,7 +8,8 @@ from znoded.admin.sessions import session_text
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import Reader
-from znoded.tree.acl import Acls, Identities
+from znoded.login_schemes import scheme_of
+from znoded.tree.acl import OPEN_ACL, Acls, Identities
 from znoded.tree.create import CONTAINER
 from znoded.tree.history.history import PastNode
 from znoded.tree.tree import Tree
@@ -73,12 +74,10 @@ def version_fields(node: bytes) -> Answer:
 
 def _acl(acl: Acls | None, is_admin: bool, known: Identities) -> list[Answer]:
     """As getACL answers: only a viewer with ADMIN sees the hashes of digest identities."""
-    if acl is None:
-        return [{"scheme": "world", "id": "anyone", "perms": 31}]
     entries = []
-    for perms, scheme, acl_id in acl:
+    for perms, scheme, acl_id in OPEN_ACL if acl is None else acl:
         name = (acl_id or b"").decode(errors="replace")
-        if scheme == b"digest" and not is_admin and (scheme, acl_id) not in known:
+        if scheme_of(scheme).has_hash and not is_admin and (scheme, acl_id) not in known:
             name = name.partition(":")[0] + ":x"
-        entries.append({"scheme": (scheme or b"").decode(errors="replace"), "id": name, "perms": perms})
+        entries.append({"scheme": (scheme or b"").decode(errors="replace"), "id": name, "perms": int(perms)})
     return entries

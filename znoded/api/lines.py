@@ -8,14 +8,13 @@ from typing import NamedTuple
 
 from znoded.api.items import Fields, text_of, value_of, with_text
 from znoded.http.reads import present_acl
+from znoded.login_schemes import IP
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
 
-#: The scheme of the identity that everybody has.
-ADDRESS_SCHEME = b"ip"
 SSE_TYPE = b"text/event-stream"
 #: The kinds of changes that are told; a change of an ACL is none.
 EVENTS: dict[int, str] = {
@@ -55,9 +54,9 @@ class EncodedChange:
         #: Whether all may read it.
         self.is_open = change.acl is None and present is None and tree.roles_let_read(change.path, ())
         #: Whether it depends on the address of who asks.
-        self.is_by_address = any(
-            entry.scheme == ADDRESS_SCHEME for entry in (*(change.acl or ()), *(present or ()))
-        ) or (tree.tenants is not None and tree.tenants.may_name_addresses(change.path))
+        self.is_by_address = any(entry.scheme == IP.name for entry in (*(change.acl or ()), *(present or ()))) or (
+            tree.tenants is not None and tree.tenants.may_name_addresses(change.path)
+        )
         self._change = change
         self._verdicts: dict[Identities, bool] = {}
         self._json: dict[bool, bytes] = {}

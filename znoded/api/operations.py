@@ -16,6 +16,7 @@ from znoded.api.waiting import PATIENCE_S
 from znoded.http.errors import RouteError
 from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
+from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import PastNode
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
@@ -47,7 +48,7 @@ class Operations:
     async def session_create(self, asked: Fields, identities: Identities) -> Fields:
         """Begin a session."""
         session = await self._sessions.open(asked["timeout_ms"])
-        self._backend.sessions.opened(session.id, dict(identities)[b"ip"].decode())
+        self._backend.sessions.opened(session.id, dict(identities)[IP.name].decode())
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {"session": secret_of(session), **granted, **after_barrier(self._backend)}
 

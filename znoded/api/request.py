@@ -19,6 +19,7 @@ from znoded.api.lines import SSE_TYPE, Form
 from znoded.api.schema import Schema, check, resolved
 from znoded.config import Config
 from znoded.jute.records import AuthRequest
+from znoded.login_schemes import DIGEST, SASL
 from znoded.net.http.channel import LimitedRequest
 from znoded.tree.acl import Identities
 
@@ -41,8 +42,8 @@ def _with_basic(identities: Identities, authorization: bytes, host: str, config:
         user_password = base64.b64decode(encoded.strip(), validate=True)
     except binascii.Error:
         raise errors.auth_failed("the credentials after Basic are not base64") from None
-    gained = auth.authenticate(AuthRequest(0, b"digest", user_password), host, config.auth)
-    if "sasl" in config.auth.require:  # HTTP has no SASL exchange
+    gained = auth.authenticate(AuthRequest(0, DIGEST.name, user_password), host, config.auth)
+    if SASL.text in config.auth.require:  # HTTP has no SASL exchange
         gained += logins.sasl_identities(user_password, config.auth)
     try:
         auth.require_room(identities, gained, config.limits.identity_bytes_per_connection)

@@ -7,9 +7,10 @@ from typing import Any, Protocol
 from znoded.api import errors
 from znoded.api.feed import Feed
 from znoded.api.groups import ChangeGroup, Group
-from znoded.api.lines import ADDRESS_SCHEME, Form, line
+from znoded.api.lines import Form, line
 from znoded.api.load import Caller
 from znoded.api.waiting import RETRY_S
+from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
 
 
@@ -134,7 +135,7 @@ class WatchStream(Stream):
         super().__init__(feed, form)
         self._identities = identities
         # With its address, each host would be a group of its own.
-        shared = tuple(identity for identity in identities if identity[0] != ADDRESS_SCHEME)
+        shared = tuple(identity for identity in identities if identity[0] != IP.name)
         self._key = ("watch", path, is_prefix, form, shared)
         feed.advance()
         group = feed.join(self, self._key, lambda: ChangeGroup(feed, path, is_prefix, form, shared))

@@ -11,6 +11,7 @@ from znoded.config.protections import protection_problems
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config
 from znoded.config.several_cells import cell_problems
 from znoded.config.values import Problem, shown, wrong
+from znoded.login_schemes import REQUIRABLE
 
 
 def contradictions(config: Config) -> Iterator[Problem]:
@@ -40,10 +41,9 @@ def _contradictions_of_protections(config: Config) -> Iterator[Problem]:
     if config.auth.kerberos:
         yield from config.auth.kerberos.problems("auth.kerberos")
     yield from _contradictions_of_the_admin_login(config)
-    lacking = {"sasl": not config.auth.has_sasl, "x509": not config.knows_x509}
-    if config.auth.require and all(lacking.get(scheme) for scheme in config.auth.require):
-        needs = {"sasl": "SASL users (auth.sasl_users, or a JAAS file)", "x509": "TLS with client certificates"}
-        missing = " or ".join(needs[scheme] for scheme in config.auth.require)
+    required = [REQUIRABLE[name] for name in config.auth.require]
+    if required and not any(scheme.is_enabled(config) for scheme in required):
+        missing = " or ".join(scheme.needs for scheme in required)
         yield Problem("auth.require", f"no client could log in: it needs {missing}")
 
 

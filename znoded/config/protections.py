@@ -12,6 +12,7 @@ from contextlib import suppress
 from znoded.config.schema import Config
 from znoded.config.values import Problem, read_secret
 from znoded.input_files import secret_text
+from znoded.login_schemes import VERIFIED
 
 _HOSTS_UNCHECKED = 'has no effect without [cluster.tls], or with client_auth = "none" there'
 
@@ -36,7 +37,7 @@ def protection_warnings(config: Config) -> Iterator[str]:
     peers = config.cell.tls
     if peers and peers.verify_hosts and not peers.authenticates and not config.is_proxy:
         yield "cluster.tls.verify_hosts: a peer without a certificate is not checked (client_auth, port_unification)"
-    if open_schemes := [scheme for scheme in config.auth.require if scheme in ("digest", "ip")]:
+    if open_schemes := [scheme for scheme in config.auth.require if scheme not in VERIFIED]:
         yield f"auth.require: keeps nobody out, because any client can get an identity of the scheme {open_schemes[0]}"
     if config.cell.members and not config.is_proxy and _has_one_secret_for_both(config):
         yield "proxy.secret_file: has the members' secret, so a proxy can pass for a member"

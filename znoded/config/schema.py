@@ -17,6 +17,7 @@ from znoded.config.fields import OnProxy, key, name_in_files, section, section_r
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
 from znoded.config.values import Problem, shown, wrong
+from znoded.login_schemes import REQUIRABLE
 
 HARMLESS_WORDS = ("ruok", "srvr", "stat", "mntr", "conf", "envi", "isro", "cons", "wchs", "dirs")
 ADMIN_SCHEMES = ("digest", "sasl", "kerberos", "x509", "token")
@@ -66,9 +67,7 @@ class AuthConfig:
     #: The names that a client may give in the auth scheme `ensemble`; none: any.
     ensemble_names: tuple[str, ...] = key(values.list_of(values.text, '["production"]'), (), proxy=OnProxy.INHERITED)
     #: ZooKeeper's enforce.auth: a client needs an identity of one of these schemes; none: it needs none.
-    require: tuple[str, ...] = key(
-        values.list_of(values.choice("sasl", "x509", "digest", "ip"), '["sasl"]'), (), proxy=OnProxy.INHERITED
-    )
+    require: tuple[str, ...] = key(values.list_of(values.choice(*REQUIRABLE), '["sasl"]'), (), proxy=OnProxy.INHERITED)
     #: Identities that pass every ACL, each as SCHEME:NAME.
     superusers: tuple[str, ...] = key(
         values.list_of(values.superuser, '["sasl:ops", "x509:CN=ops"]'), (), proxy=OnProxy.INHERITED

@@ -20,6 +20,7 @@ from twisted.plugin import getPlugins
 
 from znoded.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
 from znoded.input_files import read_bytes, read_pem_or_der
+from znoded.login_schemes import VERIFIED, forms_of
 from znoded.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 
 FOUR_LETTER_WORDS = (
@@ -390,7 +391,7 @@ word = _reader(_word, f'"*" for all, or one of {", ".join(FOUR_LETTER_WORDS)}')
 secret = _reader(_secret, f"a text of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes", secret=True)
 store_file = pem_file("CERTIFICATE", or_store=True)
 readable_file = _reader(_readable_file, "the path of a file")
-superuser = _reader(_matching(r"(sasl|x509):.+"), "sasl:USER or x509:SUBJECT")
+superuser = _reader(_matching(f"({'|'.join(VERIFIED)}):.+"), forms_of(VERIFIED.values()))
 secret_file = _reader(_secret_file, "the path of a file with a secret")
 backup_destination = _reader(_backup_destination, "the path of a directory, or s3://BUCKET/PREFIX")
 http_url = _reader(_matching(r"https?://[^\s/]+/?"), "a URL such as https://s3.example.org:9000")

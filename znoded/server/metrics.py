@@ -13,6 +13,7 @@ from znoded.access import logins
 from znoded.access.viewer import Viewer, needs_certificate
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
+from znoded.login_schemes import IP
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission
@@ -36,7 +37,7 @@ def namespace_metrics(state: ServerState) -> Iterator[Metric]:
     """The name of a tenant is in other metrics already."""
     tree, config = state.tree, state.config
     serves_anybody = not needs_certificate(config.client, None) and (
-        "ip" in config.auth.require or logins.has_required((), config.auth)
+        IP.text in config.auth.require or logins.has_required((), config.auth)
     )
     may_list = serves_anybody and (config.auth.skip_acl or Viewer(()).may_read(tree, b"/"))
     tenants = tree.tenants.by_name if tree.tenants else {}

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, TypeAlias
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op
-from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings, encode_ustring, encode_vector
+from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree.acl import ADMIN, OPEN_ACL, READ, Identities, allowed, redacted, shown_user
+from znoded.tree.acl import ADMIN, OPEN_ACL, READ, Identities, allowed, redacted, shown_id
+from znoded.tree.commands import encode_identities
 from znoded.tree.pulse import paced
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import STAT_BYTES, stat_of
@@ -165,10 +166,4 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
 
 def who_am_i(identities: Identities) -> Reply:
     """op whoAmI: the identities of the connection; of scheme digest the user only."""
-    return ErrorCode.OK, encode_vector(
-        identities,
-        lambda identity: (
-            encode_ustring(identity[0])
-            + encode_ustring(shown_user(identity[1]) if identity[0] == b"digest" else identity[1])
-        ),
-    )
+    return ErrorCode.OK, encode_identities((scheme, shown_id(scheme, name)) for scheme, name in identities)

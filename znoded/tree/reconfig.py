@@ -14,6 +14,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import ReconfigRequest
+from znoded.login_schemes import OPERATOR
 from znoded.tree import quota
 from znoded.tree.acl import WRITE, Identity, allowed
 from znoded.tree.commands import HEAD, HEAD_BYTES, Command
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
 CONFIG = b"/zookeeper/config"
 ANY_VERSION = -1
 #: The identities under which a member changes the membership itself, even with reconfig off. No client can have them.
-BY_TOKEN = (b"operator", b"token")
-BY_FILES = (b"operator", b"files")
+BY_TOKEN = (OPERATOR.name, b"token")
+BY_FILES = (OPERATOR.name, b"files")
 _NO_VERSION = -1  # what the Stat shows: data changes are counted by the text's own version
 _DATA_CHANGED = int(EventType.NODE_DATA_CHANGED)
 

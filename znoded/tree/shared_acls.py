@@ -27,12 +27,12 @@ class SharedAcls:
         self._requested_bytes = 0
         self._options: TreeOptions | None = None
 
-    def requested(self, acl: Acls | None, identities: Identities, options: TreeOptions) -> Acls | None:
+    def requested(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
         """What is stored for the ACL of a request. Raises as `fix_acl`, whose result depends on its arguments alone."""
-        key = id(acl), identities
+        key = id(acl), identities  # a new level always comes with a new object for the options
         known = self._requested.get(key) if options is self._options else None
         if known is None:
-            fixed = fix_acl(acl, identities, options)
+            fixed = fix_acl(acl, identities, options, level)
             if options is not self._options or self._requested_bytes > MAX_REQUESTED_BYTES:
                 self._requested, self._requested_bytes, self._options = {}, 0, options
             known = self._requested[key] = acl, self.stored(fixed)

@@ -13,9 +13,8 @@ from typing import Final, TypeAlias
 from znoded import __version__
 from znoded.feature_level import Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
-from znoded.jute.ops import Op, Perm
+from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, JuteError, encode_buffer
-from znoded.jute.records import Acl
 from znoded.jute.stat import STAT
 from znoded.path_index import PathIndex
 from znoded.tree import alarms, keyspace, memory, tables
@@ -23,6 +22,7 @@ from znoded.tree.acl import (
     ADMIN,
     OPEN_ACL,
     READ,
+    READ_ONLY_ACL,
     SUPER,
     Acls,
     Identities,
@@ -84,7 +84,6 @@ _CLOSE_SESSION, _CLIENT = int(Op.CLOSE_SESSION), int(Cause.CLIENT)
 _BY_SERVER = encode_author(Cause.SERVER, 0)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
-_READ_ONLY_ACL: Acls = (Acl(int(Perm.READ), b"world", b"anyone"),)
 
 
 class Tree:
@@ -190,9 +189,9 @@ class Tree:
             if children:
                 self.children[path] = dict.fromkeys(children)
                 self.children_bytes[path] = names_bytes(path, children)
-        self.acls[CONFIG] = self.shared_acls.add(_READ_ONLY_ACL)
+        self.acls[CONFIG] = self.shared_acls.add(READ_ONLY_ACL)
         self.dirty.nodes.update(self.nodes)
-        self.dirty.put_acl(CONFIG, _READ_ONLY_ACL)
+        self.dirty.put_acl(CONFIG, READ_ONLY_ACL)
         self.keyspace_bytes = keyspace.measure(self)
         self.overhead_bytes = memory.measure_overhead(self)
 
@@ -308,7 +307,7 @@ class Tree:
         if acl is OPEN_ACL and self.options.acl_entries > 0:
             return None
         try:
-            stored = self.shared_acls.requested(acl, sender, self.options)
+            stored = self.shared_acls.requested(acl, sender, self.options, self.level)
             if undo is not None and stored is not None:
                 undo.added_acl_entries += max(0, len(stored) - len(acl or ()))
             if undo is not None and undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:

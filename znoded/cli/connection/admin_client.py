@@ -19,6 +19,7 @@ from click.core import ParameterSource
 
 from znoded.addresses import Address
 from znoded.cli.connection.operator_token import operator_token
+from znoded.login_schemes import DIGEST, SASL
 
 PASSWORD_VARIABLE = "ZNODED_ADMIN_KEY_PASSWORD"
 CA_PASSWORD_VARIABLE = "ZNODED_ADMIN_CA_PASSWORD"
@@ -259,7 +260,7 @@ def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
             raise click.ClickException(NEEDS_EXTRA)
         return NEGOTIATE
     scheme, _, user_password = auth.rstrip("\r\n").partition(":")
-    if scheme not in ("digest", "sasl") or ":" not in user_password:
+    if scheme not in (DIGEST.text, SASL.text) or ":" not in user_password:
         raise click.BadParameter("expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos", param_hint="--auth")
     return "Basic " + base64.b64encode(os.fsencode(user_password)).decode()
 

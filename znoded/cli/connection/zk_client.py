@@ -32,6 +32,7 @@ from znoded.cli.connection.operator_token import operator_token
 from znoded.cli.output import printable
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.login_schemes import DIGEST, OPERATOR, SASL
 from znoded.tree.paths import check_path
 from znoded.word_client import ask_word
 
@@ -180,15 +181,15 @@ class Connection:
         for auth in filter(None, (self.auth, *self.add_auth)):
             scheme, _, secret = auth.rstrip("\r\n").partition(":")
             user, colon, password = secret.partition(":")
-            if scheme in ("kerberos", "sasl") and "sasl_options" in options:
+            if scheme in ("kerberos", SASL.text) and "sasl_options" in options:
                 raise click.ClickException("a connection has only one SASL or Kerberos login")
             if scheme == "kerberos":
                 if secret:
                     raise click.ClickException("--auth kerberos takes no value; --kerberos-service names the service")
                 options["sasl_options"] = {"mechanism": "GSSAPI", "service": self.kerberos_service}
-            elif not secret or not secret.isprintable() or (scheme in ("digest", "sasl") and not colon):
+            elif not secret or not secret.isprintable() or (scheme in (DIGEST.text, SASL.text) and not colon):
                 raise click.ClickException("--auth: expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos")
-            elif scheme != "sasl":
+            elif scheme != SASL.text:
                 options["auth_data"].append((scheme, secret))
             elif importlib.util.find_spec("puresasl") is None:
                 raise click.ClickException("SASL needs a library: pip install 'znoded[sasl]'")
@@ -219,7 +220,7 @@ class Connection:
                     causes.append(error.message)
                     continue
                 try:
-                    self.result(client.add_auth_async("operator", token))
+                    self.result(client.add_auth_async(OPERATOR.text, token))
                 except exceptions.AuthFailedError:
                     causes.append(
                         f"{Address(*address)} refuses the operator token: --hosts must name the member that has "

@@ -11,9 +11,10 @@ from znoded.cli.connection.kazoo_requests import who_am_i
 from znoded.cli.connection.zk_client import Connection
 from znoded.jute.ops import Perm
 from znoded.jute.records import Acl
-from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_user
+from znoded.login_schemes import DIGEST, IP, WORLD, scheme_of
+from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
 
-_ANYONE = Id("world", "anyone")
+_ANYONE = Id(WORLD.text, "anyone")
 
 
 class Rights:
@@ -24,14 +25,14 @@ class Rights:
         #: Without ADMIN an ACL is shown without its hashes, so the user's name must do.
         self._matching = [
             *identities,
-            *((b"digest", shown_user(name) + b":x") for of, name in identities if of == b"digest"),
+            *((of, shown_id(of, name) + b":x") for of, name in identities if scheme_of(of).has_hash),
         ]
 
     @classmethod
     def of(cls, connection: Connection, client: Any) -> Rights:
         """Asks the server."""
-        digests = [(b"digest", digest_id(secret.encode())) for scheme, secret in client.auth_data if scheme == "digest"]
-        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != b"digest")])
+        digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
+        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
 
     def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
         """Those of the needed permissions that the ACL does not give."""
@@ -44,7 +45,7 @@ class Rights:
         if SUPER in self._identities:
             return [ACL(0, _ANYONE)]  # an ACL cannot be empty
         ids = [Id(scheme.decode(), name.decode(errors="replace")) for scheme, name in self._identities]
-        logins = [ACL(int(Perm.ALL), each) for each in ids if each.scheme != "ip"]
+        logins = [ACL(int(Perm.ALL), each) for each in ids if each.scheme != IP.text]
         return logins or [ACL(int(Perm.ALL) & ~READ, each) for each in ids]
 
 
@@ -56,7 +57,8 @@ def stored_acl(acl: Sequence[Any]) -> Acls:
 def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:
     """What a reader without ADMIN can compare."""
     return {
-        (perms, scheme, name.partition(":")[0] if scheme == "digest" else name or "") for perms, (scheme, name) in acl
+        (perms, scheme, name.partition(":")[0] if scheme_of(scheme.encode()).has_hash else name or "")
+        for perms, (scheme, name) in acl
     }
 
 

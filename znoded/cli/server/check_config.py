@@ -22,6 +22,7 @@ from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
+from znoded.login_schemes import VERIFIED
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
 
 
@@ -174,5 +175,5 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
 def _protection_of_znodes(config: Config) -> str:
     """What the admin routes take over from the client ports."""
     needs = ["a client certificate"] if viewer.needs_certificate(config.client, None) else []
-    needs += ["a login"] if config.auth.require and {"sasl", "x509"}.issuperset(config.auth.require) else []
+    needs += ["a login"] if config.auth.require and set(config.auth.require) <= VERIFIED.keys() else []
     return f"; znodes only with {' and '.join(needs)}" if needs else ""

@@ -20,6 +20,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
 from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
+from znoded.login_schemes import DIGEST
 from znoded.tree.znode import created_count
 
 
@@ -111,7 +112,7 @@ class _Loader:
     def run(self, max_steps: int) -> None:
         connection, client = self._tree.connection, self._tree.client
         if self._guarded:
-            connection.result(client.add_auth_async("digest", f"znoded-load:{self._password}"))
+            connection.result(client.add_auth_async(DIGEST.text, f"znoded-load:{self._password}"))
         try:
             with count_progress("loading", len(self._written)) as advance:
                 sent = repeated(

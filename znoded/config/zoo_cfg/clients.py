@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from znoded.config.zoo_cfg.translation import Translation, is_on, names
+from znoded.login_schemes import REQUIRABLE, SASL, VERIFIED, X509
 
 REQUIRE_SASL = "sessionRequireClientSASLAuth"
 X509_SUPERUSER = "X509AuthenticationProvider.superUser"
@@ -14,13 +15,13 @@ def put_required_schemes(result: Translation) -> None:
     """As in ZooKeeper, `sessionRequireClientSASLAuth` wins over `enforce.auth`."""
     is_enforced = result.get("enforce.auth.enabled", is_on)
     if result.get(REQUIRE_SASL, is_on):
-        result.put("auth.require", ["sasl"], REQUIRE_SASL)
+        result.put("auth.require", [SASL.text], REQUIRE_SASL)
         result.note(REQUIRE_SASL, "clients must log in with SASL")
         if "enforce.auth.schemes" in result.settings:
             result.note("enforce.auth.schemes", f"as in ZooKeeper, {REQUIRE_SASL} overrides it")
     elif is_enforced and (schemes := result.get("enforce.auth.schemes", names)):
         result.put("auth.require", schemes, "enforce.auth.schemes")
-        if weak := [scheme for scheme in schemes if scheme in ("digest", "ip")]:
+        if weak := [scheme for scheme in schemes if scheme in REQUIRABLE.keys() - VERIFIED]:
             result.note("enforce.auth.schemes", f"as in ZooKeeper, any client can get an identity of {weak[0]}")
     elif is_enforced:
         result.refuse("enforce.auth.enabled", "needs enforce.auth.schemes, such as sasl or x509")
@@ -28,7 +29,7 @@ def put_required_schemes(result: Translation) -> None:
 
 def put_superusers(result: Translation) -> None:
     """`superUser`, `superUser.ANYTHING` and the x509 provider's."""
-    schemes = dict.fromkeys(result.matching(r"superUser(\..*)?"), "sasl") | {X509_SUPERUSER: "x509"}
+    schemes = dict.fromkeys(result.matching(r"superUser(\..*)?"), SASL.text) | {X509_SUPERUSER: X509.text}
     named = {key: f"{scheme}:{name}" for key, scheme in schemes.items() if (name := result.text(key))}
     if named:
         result.put("auth.superusers", list(named.values()), next(iter(named)))

@@ -13,6 +13,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import Change, Check, Create, CreateSession, Delete, SetAcl, SetData
+from znoded.login_schemes import scheme_of
 from znoded.server.state import tree_options
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import OPEN_ACL, Acls, fix_acl
@@ -41,7 +42,6 @@ RULES = {
 
 _REQUEST_HEADER_BYTES, _MULTI_HEADER_BYTES = 8, 9
 _SEQUENCE_DIGITS = 10
-_BY_LOGIN = (b"digest", b"sasl", b"x509")
 _AUTH_ENTRY_BYTES = 16
 
 
@@ -137,7 +137,7 @@ def _record_bytes(change: Change) -> int:
 
 
 def _sent_bytes(acl: Acls | None) -> int:
-    literal = [entry for entry in acl or () if entry.scheme not in _BY_LOGIN]
+    literal = [entry for entry in acl or () if not scheme_of(entry.scheme).is_user]
     auth_bytes = _AUTH_ENTRY_BYTES * (len(literal) < len(acl or ()))
     return 4 + auth_bytes + sum(12 + len(entry.scheme or b"") + len(entry.id or b"") for entry in literal)
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from znoded.config import Config
+from znoded.login_schemes import X509, scheme_of
 from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.errors import shown
 from znoded.tree import memory
@@ -21,18 +22,16 @@ def findings(tree: Tree, config: Config) -> list[Problem]:
 
 def _acl_schemes(tree: Tree, config: Config) -> Iterator[Problem]:
     tls = config.client.tls
-    remedies = {
-        b"sasl": None if config.auth.has_sasl else "set auth.sasl_users",
-        b"x509": None if tls and tls.client_ca else "set client.tls.client_ca",
-    } | dict.fromkeys((b"world", b"digest", b"ip"))
     paths = defaultdict(list)
     for path, acl in tree.acls.items():
-        for scheme in {entry.scheme or b"" for entry in acl}:
-            paths[scheme].append(path)
-    for scheme, found in sorted(paths.items()):
-        if remedy := remedies.get(scheme, "znoded has no such scheme, so change these ACLs"):
-            what = f"ACL entries of scheme {shown(scheme)}, which no client could match"
-            yield _problem(Check.ACL_SCHEMES, found, what, remedy)
+        for name in {entry.scheme or b"" for entry in acl}:
+            paths[name].append(path)
+    for name, found in sorted(paths.items()):
+        scheme, what = scheme_of(name), f"ACL entries of scheme {shown(name)}, which no client could match"
+        if scheme.is_valid is None:
+            yield _problem(Check.ACL_SCHEMES, found, what, "znoded has no such scheme, so change these ACLs")
+        elif not scheme.is_enabled(config) or (scheme is X509 and not (tls and tls.client_ca)):  # not the API's CA
+            yield _problem(Check.ACL_SCHEMES, found, what, f"set {scheme.setting}")
 
 
 def _sizes(tree: Tree, config: Config) -> Iterator[Problem]:

@@ -23,6 +23,7 @@ from znoded.jute.records import (
     SetAclRequest,
     SetDataRequest,
 )
+from znoded.login_schemes import AUTH
 from znoded.tree.commands import ATTACH, Command
 from znoded.tree.create import MAX_TTL_MS
 from znoded.tree.migration.commands import Asked
@@ -126,5 +127,5 @@ def _check(op: int, request: Record, abilities: Abilities) -> None:
     if isinstance(request, CreateRequest | CreateTtlRequest | SetAclRequest):
         if not request.acl or any(entry.scheme is None for entry in request.acl):
             raise Refused(ErrorCode.INVALID_ACL)
-        if any(entry.id is None and entry.scheme != b"auth" for entry in request.acl):
+        if any(entry.id is None and entry.scheme != AUTH.name for entry in request.acl):
             raise JuteError("an ACL entry without an id")

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol
 
 from znoded.status.cluster_survey import ANSWER_BYTES
 from znoded.status.load.rows import Counts, Key, add_to, thinned
-from znoded.tree.acl import Identities, shown_user
+from znoded.tree.acl import Identities, login_texts
 from znoded.tree.paths import parent_of
 
 TOPIC = "load"
@@ -68,7 +68,8 @@ class Recording:
         """Only while there are `slices`. The path is empty for a request without one."""
         if len(path) > PATH_BYTES:
             path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
-        who = client.session_id, client.host, client.port, login_of(client.identities)
+        login = ", ".join(login_texts(client.identities))[:LOGIN_CHARACTERS]
+        who = client.session_id, client.host, client.port, login
         add_to(self.slices[-1].rows, (who, path), counts)
 
     def end_period(self, now_s: float) -> None:
@@ -121,16 +122,6 @@ class Recording:
         if len(self._marks) >= MAX_MARKS:
             del self._marks[next(iter(self._marks))]
         self._marks.setdefault(name, (self.slices[-1].start_s, now_s + interval_s + GRACE_S))
-
-
-def login_of(identities: Identities) -> str:
-    """The users that a client has proved to be, without any hash. Empty if it has not logged in."""
-    names = [
-        b":".join(filter(None, (scheme, shown_user(name) if scheme == b"digest" else name)))
-        for scheme, name in identities
-        if scheme != b"ip"
-    ]
-    return b", ".join(names).decode(errors="replace")[:LOGIN_CHARACTERS]
 
 
 def _encoded(rows: dict[Key, Counts]) -> dict[str, Any]:

@@ -6,14 +6,14 @@ where it is unknown: none is stored below feature level 5.
 
 from __future__ import annotations
 
-import hmac
 import struct
 from enum import IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
 from znoded.jute.primitives import JuteError
-from znoded.tree.acl import Identity, digest_id
+from znoded.login_schemes import IP, scheme_of
+from znoded.tree.acl import login_texts, public_id
 from znoded.tree.commands import decode_identities, encode_identities
 
 UNKNOWN = b""
@@ -67,17 +67,10 @@ def without_secrets(identities: bytes) -> bytes:
         decoded = decode_identities(identities)
     except JuteError:
         return b""
-    addresses = [each for each in decoded if each[0] == b"ip"]
-    logins = sorted((each for each in decoded if each[0] != b"ip"), key=lambda each: each[0] == b"digest")
-    return encode_identities(map(_public, addresses[:1] + logins[:MAX_LOGINS]))
-
-
-def _public(identity: Identity) -> Identity:
-    scheme, name = identity
-    if scheme == b"digest":
-        user = name.partition(b":")[0]
-        name = b"" if hmac.compare_digest(digest_id(user), name) else user  # without a colon, all of it is the secret
-    return scheme[:MAX_LOGIN_BYTES], name[:MAX_LOGIN_BYTES]
+    addresses = [each for each in decoded if each[0] == IP.name]
+    logins = sorted((each for each in decoded if each[0] != IP.name), key=lambda each: scheme_of(each[0]).has_hash)
+    kept = ((scheme, public_id(scheme, name) or b"") for scheme, name in addresses[:1] + logins[:MAX_LOGINS])
+    return encode_identities((scheme[:MAX_LOGIN_BYTES], name[:MAX_LOGIN_BYTES]) for scheme, name in kept)
 
 
 def decode_author(author: bytes) -> Author | None:
@@ -85,10 +78,6 @@ def decode_author(author: bytes) -> Author | None:
     if not author:
         return None
     cause, session_id = _HEAD.unpack_from(author)
-    address, logins = None, []
-    for scheme, name in decode_identities(author[_HEAD.size :]):
-        if scheme == b"ip":
-            address = name.decode(errors="replace")
-        else:
-            logins.append((scheme + b":" + name if name else scheme).decode(errors="replace"))
-    return Author(Cause(cause), session_id, address, logins)
+    identities = decode_identities(author[_HEAD.size :])
+    address = next((name.decode(errors="replace") for scheme, name in identities if scheme == IP.name), None)
+    return Author(Cause(cause), session_id, address, login_texts(identities))

@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import encode_buffer
-from znoded.jute.records import Acl
 from znoded.tree import quota
-from znoded.tree.acl import READ, Acls
+from znoded.tree.acl import READ_ONLY_ACL, Acls
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import CREATED, DATA_CHANGED, PARENT_END
 from znoded.tree.moves.copy import Item
@@ -25,7 +24,6 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
-_READ_ONLY: Acls = (Acl(READ, b"world", b"anyone"),)
 
 
 def load_root(tree: Tree, item: Item) -> None:
@@ -80,10 +78,10 @@ def post_notice(tree: Tree, name: bytes, placement: Placement) -> None:
     }
     path, text = NOTICES + b"/" + name, json.dumps(fields).encode()
     if NOTICES not in tree.nodes:
-        _create(tree, NOTICES, b"", _READ_ONLY)
+        _create(tree, NOTICES, b"", READ_ONLY_ACL)
     before = tree.nodes.get(path)
     if before is None:
-        _create(tree, path, text, _READ_ONLY)
+        _create(tree, path, text, READ_ONLY_ACL)
         return
     node, acl = with_data(before, encode_buffer(text), tree.zxid, tree.time_ms), tree.acls.get(path)
     tree.replace(path, node)

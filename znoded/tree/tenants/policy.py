@@ -10,11 +10,11 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
+from znoded.feature_level import CURRENT
 from znoded.jute.records import Acl
-from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, fix_acl, indexed
-from znoded.tree.options import TreeOptions
+from znoded.login_schemes import SCHEMES, forms_of, scheme_of
+from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, indexed
 from znoded.tree.paths import check_name, check_path
-from znoded.tree.refusal import Refused
 
 POLICY_BYTES = 64 * 1024
 #: Each request goes through their different lengths.
@@ -28,8 +28,6 @@ RATES = ("reads_per_second", "writes_per_second")
 SECRETS = ("off", "warn", "refuse")
 
 _NUMBER_MOST = 1 << 53
-#: A policy stays valid when a member's configuration changes.
-_ALL_SCHEMES = TreeOptions(sasl_ids=True, x509_ids=True)
 
 
 class InvalidPolicy(Exception):
@@ -76,7 +74,7 @@ class Policy:
         return self.roles
 
 
-def parse_policy(name: bytes, text: bytes) -> Policy:
+def parse_policy(name: bytes, text: bytes, level: int = CURRENT) -> Policy:
     """The policy of the tenant /NAME. Empty text is a policy without limits. Raises InvalidPolicy."""
     if name == b"zookeeper" or not check_name(name):
         raise InvalidPolicy("a tenant's name is that of a top-level znode other than zookeeper, without a slash")
@@ -90,7 +88,11 @@ def parse_policy(name: bytes, text: bytes) -> Policy:
     numbers |= {key: _rate(key, fields[key]) for key in RATES if key in fields}
     top = b"/" + name
     roles = _roles(top, fields.get("roles", {}), "roles")
-    return Policy(secrets=secrets, roles=roles, prefixes=_prefixes(top, fields.get("prefixes", {})), **numbers)
+    prefixes = _prefixes(top, fields.get("prefixes", {}))
+    for scheme in (scheme_of(entry.scheme) for each in (roles, *prefixes) if each for entry in each.acl):
+        if scheme.level > level:
+            raise InvalidPolicy(f"the scheme {scheme.text} needs feature level {scheme.level:d}: upgrade every member")
+    return Policy(secrets=secrets, roles=roles, prefixes=prefixes, **numbers)
 
 
 def decode(text: bytes) -> Any:
@@ -158,11 +160,10 @@ def _roles(path: bytes, value: Any, where: str) -> Roles | None:
 def _entry(role: str, identity: Any, where: str) -> Acl:
     """The message does not repeat the identity: it may be a password that was not hashed."""
     scheme, _, name = _encoded(identity).partition(b":") if isinstance(identity, str) else (b"", b"", b"")
-    try:
-        return fix_acl((Acl(ROLES[role], scheme if name else b"", name),), (), _ALL_SCHEMES)[0]
-    except Refused:
-        forms = "digest:USER:HASH, sasl:NAME, x509:SUBJECT, ip:ADDRESS[/BITS] or world:anyone"
-        raise InvalidPolicy(f"{where} must be {forms}") from None
+    is_valid = scheme_of(scheme).is_valid  # whatever `TreeOptions` say: a policy outlives a member's configuration
+    if not (name and is_valid and is_valid(name)):
+        raise InvalidPolicy(f"{where} must be {forms_of(each for each in SCHEMES.values() if each.is_valid)}")
+    return Acl(ROLES[role], scheme, name)
 
 
 def _encoded(text: str) -> bytes:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from znoded.login_schemes import IP
 from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, allowed
 from znoded.tree.moves.state import is_above_tenants, roots_of, tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy
@@ -143,7 +144,7 @@ class Tenants:
         if tenant is None:
             return not self.allows(READ, path, ())
         roles = tenant.policy.roles_at(path)
-        return roles is not None and any(entry.scheme == b"ip" for entry in roles.acl)
+        return roles is not None and any(entry.scheme == IP.name for entry in roles.acl)
 
     def unreadable_below(self, top: bytes, identities: Identities) -> Iterator[bytes]:
         """The highest znodes below `top` at which the roles do not give READ. They do at `top`."""

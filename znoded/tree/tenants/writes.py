@@ -94,7 +94,7 @@ def explain(tree: Tree, path: bytes, value: bytes) -> str | None:
         return f"the value holds a secret ({kind}), and the tenant's policy refuses secrets"
     if is_policy_path(path) and path != ROOT:
         try:
-            parse_policy(name_in(path), value)
+            parse_policy(name_in(path), value, tree.level)
         except InvalidPolicy as error:
             return str(error)
     return None
@@ -111,7 +111,7 @@ def _scan(tenants: Tenants, tenant: Tenant, path: bytes, value: bytes) -> None:
 
 def _check_policy(tree: Tree, name: bytes, text: bytes) -> None:
     try:
-        policy = parse_policy(name, text)
+        policy = parse_policy(name, text, tree.level)
     except InvalidPolicy:
         raise Refused(ErrorCode.BAD_ARGUMENTS) from None
     if tree.tenants is None:
