@@ -36,7 +36,7 @@ class Admin:
     def of(cls, house, *handlers):
         """The routes that every process has, and those of `handlers`, on an in-memory member."""
         member = house.member
-        common = front_end_handlers(member, MetricCollector(), member.role.readiness)
+        common = front_end_handlers(house.parts, MetricCollector(), member.role.readiness)
         return cls(*common, *handlers, config=member.config, clock=house.clock, settle=house.settle)
 
     def send(self, path, to="127.0.0.1", headers=None, **options):

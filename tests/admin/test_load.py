@@ -126,8 +126,8 @@ def test_viewers_at_the_same_time_get_their_own_reports(house):
 
 
 def test_many_viewers_share_one_measurement_also_if_the_first_leaves(house, monkeypatch):
-    ask = Mock(wraps=house.member.survey.ask)
-    monkeypatch.setattr(house.member.survey, "ask", ask)
+    ask = Mock(wraps=house.parts.survey.ask)
+    monkeypatch.setattr(house.parts.survey, "ask", ask)
     first = house.admin.send("/load?interval_ms=1000")
     ends = [begin(house, f"limit={limit}") for limit in range(1, 21)]
     first.drop()
@@ -200,7 +200,7 @@ def test_processes_without_a_usable_answer_are_named(house, monkeypatch):
     async def ask(_topic, _question):
         return [*(Reply("proxy", None, answer) for answer in answers), Reply("member 2", 2, error="is not connected")]
 
-    monkeypatch.setattr(house.member.survey, "ask", ask)
+    monkeypatch.setattr(house.parts.survey, "ask", ask)
     report = begin(house)()
     assert [bool(each["error"]) for each in report["processes"]] == [False] + [True] * 5
     assert (by_path(report), report["clients"][0]["address"]) == ({"/a": (2, 0)}, "[::1]:5")

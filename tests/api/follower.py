@@ -8,7 +8,7 @@ from typing import Any
 from tests.api.harness import ApiHouse
 from tests.member.follower import FollowersHouse, FollowingReplica
 from znoded.api.site import ApiSite
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 
 
 class SlowReplica(FollowingReplica):
@@ -34,7 +34,7 @@ class FollowersApi(FollowersHouse, ApiHouse):
 
     def __init__(self) -> None:
         FollowersHouse.__init__(self, SlowReplica)
-        self.site = ApiSite(api_backend(self.member))
+        self.site = ApiSite(api_backend(self.parts))
         self.site.start()
         self.settle()
 

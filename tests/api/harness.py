@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from tests.server.harness import House, Transport
 from znoded.api.site import ApiSite
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 
 Fields = dict[str, Any]
 
@@ -31,7 +31,7 @@ class ApiHouse(House):
         super().__init__(**keys)
         started_ms = self.member.state.monotonic_ms()
         self.member.state.monotonic_ms = lambda: started_ms + int(self.clock.seconds() * 1000)  # type: ignore[method-assign]
-        self.site = ApiSite(api_backend(self.member))
+        self.site = ApiSite(api_backend(self.parts))
         self.site.start()
         self.settle()
 

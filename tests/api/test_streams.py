@@ -453,6 +453,6 @@ def test_a_watcher_of_a_tree_that_diverged_is_told_to_read_again(house: ApiHouse
     client = watch(house, "prefix=/")
     house.put("/a")
     client.lines()
-    house.member.disown_answers()
+    house.member.state.disown_answers()
     house.pass_time(2)
     assert '"compacted"' in json.dumps(client.lines()[-1])

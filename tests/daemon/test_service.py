@@ -44,7 +44,7 @@ class FakeMember:
         self.starting: Deferred[None] = Deferred()
         self.stopped = False
 
-    def start(self) -> Deferred[None]:
+    def start(self, _listener: object) -> Deferred[None]:
         return self.starting
 
     def stop(self) -> Deferred[None]:
@@ -190,7 +190,7 @@ def test_a_member_that_could_not_start_is_still_stopped(
 @pytest.mark.parametrize("name", ["member1", "member2", "member3", "member4"])
 def test_a_configuration_that_lists_members_starts_a_member_of_a_cell(tmp_path: Path, name: str) -> None:
     config = options(f"--config={ROOT}/conf/cell/{name}.toml", f"--data-dir={tmp_path}").config
-    assert not assemble_member(config, MemoryReactorClock()).backend.standalone
+    assert not assemble_member(config, MemoryReactorClock()).server.front_end.backend.standalone
 
 
 class TestCheckConfig:

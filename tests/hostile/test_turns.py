@@ -225,7 +225,7 @@ def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(h
         receive(last, get_data(8, b"/"))
         sent += 1
     assert len(last.connection.kept) < 2 * QUEUED_BYTES
-    while house.member.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
+    while house.member.pipeline.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
         next_round(house)
     assert xids(last) == [-2, 7] + [8] * sent
     assert last.transport.producerState == "producing"
@@ -239,7 +239,7 @@ def test_a_confirmation_outlasts_the_queue_and_covers_nothing_that_came_later() 
     receive(client, count(1) + count(2) + ping() + ping()[:5])
     rounds.pop()(True)
     receive(client, ping()[5:] + count(3))
-    house.member.queue._look()
+    house.member.pipeline.queue._look()
     for _ in range(5):
         next_round(house)
     assert xids(client) == [1, -2, -2, 2]

@@ -69,11 +69,12 @@ class FollowersHouse(House):
 
     def __init__(self, replica: type[FollowingReplica] = FollowingReplica, **keys: Any) -> None:
         self.clock = MemoryReactorClock()
-        self.member = assemble_member(parse({**CELL, **keys}), self.clock, replica)
+        assembled = assemble_member(parse({**CELL, **keys}), self.clock, replica)
+        self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica = self.member.backend  # type: ignore[assignment]
         self.now_ms = 1_000_000
         self.member.state.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
-        self.member.start()
+        assembled.start()
 
     def pass_time(self, time_ms: int) -> None:
         """Let reports be made meanwhile."""

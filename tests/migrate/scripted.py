@@ -48,18 +48,19 @@ class Migrating(House):
 
     def __init__(self, ensemble=ENSEMBLE):
         self.clock = MemoryReactorClock()
-        self.member = assemble_member(replace(parse({}), migrate=MigrateConfig("zoo.cfg")), self.clock, _Replica)
+        assembled = assemble_member(replace(parse({}), migrate=MigrateConfig("zoo.cfg")), self.clock, _Replica)
+        self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica, self.tree = self.member.backend, self.member.tree
-        self.member.start()
+        assembled.start()
         self.replica.commit()
         self.state, self.epoch = ZooKeeperState.new(), EPOCH
         self.state.zxid = FIRST
         self.open, self.link, self.pings = {LEADER}, None, True
         self.ports, self.snapshots_fetched = {}, 0
         parts = self.member.state, self.member.availability, self.member.backend
-        self.follower = Follower(*parts, self.member.migration, self.clock, ensemble, self._connect, maybeDeferred)
+        self.follower = Follower(*parts, self.parts.migration, self.clock, ensemble, self._connect, maybeDeferred)
         self.control = Control(
-            *parts, self.member.migration.notes, self.clock, self.follower, self._connect, maybeDeferred
+            *parts, self.parts.migration.notes, self.clock, self.follower, self._connect, maybeDeferred
         )
         self.control.start()
 

@@ -36,11 +36,11 @@ MUTANTS = [
         "evidence-fills-the-disk", "zab_raft/replica/checkpoints/checkpoints.py", "if size_bytes > FREE", "if 0 > FREE"
     ),
     Mutant("proxy-ignores-the-digest", "proxy/copy.py", "if own_index == index and own != value:", "if False:"),
-    Mutant("chained-proxy-gets-no-digest", "proxy/copy.py", "self._front.feed().digest_settled(index, value)", "pass"),
+    Mutant("chained-proxy-gets-no-digest", "proxy/copy.py", "self._listener.feed.digest_settled(index, value)", "pass"),
     Mutant(
         "proxy-keeps-its-old-digest", "proxy/copy.py", "False, (0, 0), arriving", "False, self.latest_digest, arriving"
     ),
-    Mutant("diverged-proxy-keeps-its-clients", "daemon/proxy.py", "front_end.disown_answers()", "pass"),
+    Mutant("diverged-proxy-keeps-its-clients", "daemon/proxy.py", "state.disown_answers()", "pass"),
     Mutant("old-proxy-is-sent-digests", "proxy/feed/feed.py", "if self.state.tree.level >= Level.SAFETY:", "if True:"),
     Mutant("alarm-is-sent-to-old-members", "server/monitors/alarms.py", "self._tree.level >= Level.SAFETY and ", ""),
     Mutant("alarm-is-not-proposed-again", "server/monitors/alarms.py", "RETRY_S, self._store", "RETRY_S, lambda: None"),

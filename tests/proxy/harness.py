@@ -23,6 +23,7 @@ from znoded.zab_raft.membership.server_lines import Member, Role
 from znoded.zab_raft.peers.wire import FrameKind
 
 STEP_S = 0.025
+IN_ORDER = partial(Upstream, shuffle=lambda _order: None)
 A, B, C, D, TUNNEL = "a:1", "b:1", "c:1", "d:1", "tunnel:1"
 MB = 1_000_000
 
@@ -72,9 +73,9 @@ class Pipe:
 class Site:
     """What `Client` takes for a house."""
 
-    def __init__(self, net, front_end, proxy=None):
-        self.proxy = proxy
-        self.net, self.clock, self.member = net, net.clock, front_end
+    def __init__(self, net, parts, proxy=None):
+        self.proxy, self.parts, self.feed = proxy, parts, parts.feed
+        self.net, self.clock, self.member = net, net.clock, parts.front_end
 
     def client(self, timeout_ms=30_000):
         client = Client(self, "127.0.0.1")
@@ -101,32 +102,30 @@ class Net:
 
     def server(self, *addresses, cluster_id=Log.cluster_id, **keys):
         member = assemble_member(parse({"proxy": {"listen": "tcp:2889"}}, keys), self.clock, Log)
-        member.backend.cluster_id = cluster_id
+        log = member.server.front_end.backend
+        log.cluster_id = cluster_id
         member.start()
-        member.backend.commit()
-        self.logs.append(member.backend)
-        self.listening |= dict.fromkeys(addresses, member)
-        return Site(self, member)
+        log.commit()
+        self.logs.append(log)
+        self.listening |= dict.fromkeys(addresses, member.server)
+        return Site(self, member.server)
 
     def proxy(self, *upstream, at=None, **keys):
         """It tries the addresses in their order."""
         keys |= {"proxy.upstream": list(upstream), "proxy.listen": "tcp:2889"}
         config, own_keys, _ = load_proxy(None, keys)
-        parts = assemble_proxy(config, self.clock, own_keys, Route(self._connect), self._upstream)
-        proxy = parts.front_end
-        self.listening[at] = proxy
+        proxy = assemble_proxy(config, self.clock, own_keys, Route(self._connect), IN_ORDER)
+        proxy.front_end.fail = self.fatal.append
+        self.listening[at] = proxy.server
         proxy.start()
         self.wait(0.2)
-        return Site(self, proxy, parts)
-
-    def _upstream(self, config, reactor, front, _on_fatal, route):
-        return Upstream(config, reactor, front, self.fatal.append, route, shuffle=lambda _order: None)
+        return Site(self, proxy.server, proxy)
 
     def _connect(self, address, factory):
-        front_end = self.listening.get(address)
-        if front_end is None:
+        server = self.listening.get(address)
+        if server is None:
             return fail(ConnectionRefusedError())
-        acceptor = proxy_acceptor(self.clock, front_end.config, front_end.feed)
+        acceptor = proxy_acceptor(self.clock, server.front_end.config, server.feed)
         self.pipes.append(Pipe(factory.buildProtocol(None), acceptor.buildProtocol(None)))
         return succeed(self.pipes[-1].proxy_end)
 

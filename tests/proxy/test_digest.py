@@ -59,7 +59,7 @@ def test_a_copy_with_equal_counts_and_other_data_is_replaced_and_its_clients_are
         assert client.is_closed
         assert proxy.member.availability.turns_clients_away
         assert "differs from the cluster's" in proxy.proxy.health.fault
-        net.listening[A] = server.member
+        net.listening[A] = server.parts
         net.wait(3)
     assert any("znode /a: data checksum" in formatEvent(event) for event in events)
     assert proxy.member.tree.nodes == server.member.tree.nodes
@@ -109,8 +109,8 @@ def test_a_proxy_compares_its_copy_before_it_leaves_an_upstream_in_doubt(net):
     proxy.ask(proxy.client(), create(1, b"/a", b"right"))
     corrupt(proxy.member.tree)
     index, value = index_of(server.member.tree), whole_digest(server.member.tree)
-    server.member.feed.digest_begun(index)
+    server.feed.digest_begun(index)
     net.settle()
-    server.member.feed.state_doubted("its state differs", index, value)
+    server.feed.state_doubted("its state differs", index, value)
     net.settle()
     assert proxy.member.state.divergences == 1

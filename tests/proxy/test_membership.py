@@ -20,7 +20,7 @@ def stop(net, proxy, *addresses):
 
 
 def warnings_at(server):
-    return [each.warning for each in server.member.feed.proxies()]
+    return [each.warning for each in server.feed.proxies()]
 
 
 @pytest.mark.parametrize("upstream", [[A, B], [A], [TUNNEL]])
@@ -28,7 +28,7 @@ def test_a_client_stays_connected_while_all_members_are_replaced(net, upstream):
     server = cluster(net, A, B)
     proxy = net.proxy(*upstream)
     client = proxy.client()
-    net.listening |= {C: server.member, D: server.member}
+    net.listening |= {C: server.parts, D: server.parts}
     set_members(net, server, A, B, C, D)
     set_members(net, server, C, D)
     stop(net, proxy, A, B, TUNNEL)

@@ -80,10 +80,10 @@ def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(ne
     client = proxy.client(4_000)
     hold_the_stream(net, proxy, 1.5, client)
     told = []
-    server.member.backend.confirm_reads = server.member.feed.confirm_reports = lambda _then: None
+    server.member.backend.confirm_reads = server.feed.confirm_reports = lambda _then: None
     net.wait_pinging(0.3, client)
     server.member.backend.tell_leader = told.append
-    server.member.feed.reports_lost()
+    server.feed.leader_reached()
     net.settle()
     assert client.session_id.to_bytes(8, signed=True) in told
 
@@ -94,7 +94,7 @@ def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
     log.confirm_reads, log.tell_leader = asked.append, lambda _report: None
     assert proxy.ask(client, exists(1, b"/")) == []
     log.tell_leader = told.append
-    server.member.feed.reports_lost()
+    server.feed.leader_reached()
     asked[-1](True)
     net.settle()
     assert (told, client.replies()) == ([client.session_id.to_bytes(8, signed=True)], [])

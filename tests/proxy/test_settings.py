@@ -9,7 +9,7 @@ from tests.api.harness import HttpClient
 from tests.server.harness import auth, create, get_data
 from znoded.api.site import ApiSite
 from znoded.config.schema import MIB
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 from znoded.jute.errors import ErrorCode
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
@@ -98,7 +98,7 @@ def test_rights_that_the_cluster_withdraws_end_at_each_proxy_of_a_chain(net, bef
 
 def test_they_end_for_streams_of_the_native_api_too(net):
     server, proxy = net.server(A, **{"auth.skip_acl": True}), net.proxy(A)
-    proxy.site = ApiSite(api_backend(proxy.member))
+    proxy.site = ApiSite(api_backend(proxy.parts))
     proxy.site.start()
     watcher = HttpClient(proxy, "192.0.2.7", "192.0.2.1")
     watcher.send("watch?key=/a")

@@ -56,7 +56,7 @@ def test_a_snapshot_of_large_znodes_fits_the_queue_and_the_frames(net, link):
         assert server.ask(client, request(xid, b"/a", bytes([xid]) * 44 * MB)) == [(xid, 0)]
     link.step_bytes = 1000 * MB
     proxy = net.proxy(A).member
-    assert (proxy.availability.serving, server.member.feed.snapshot_count) == (True, 1)
+    assert (proxy.availability.serving, server.feed.snapshot_count) == (True, 1)
 
 
 @pytest.mark.parametrize("is_from_proxy", [False, True])
@@ -80,4 +80,4 @@ def test_a_snapshot_whose_frame_takes_minutes_is_sent_once(net, link):
     proxy = net.proxy(A, B).member
     net.wait(100)
     wait_until(net, lambda: proxy.availability.serving)
-    assert server.member.feed.snapshot_count == 1
+    assert server.feed.snapshot_count == 1

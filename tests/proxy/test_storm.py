@@ -40,11 +40,11 @@ def test_an_upstream_that_is_slow_in_a_storm_is_kept_while_it_sends_commands(net
     server, proxy = net.server(A, B), net.proxy(A, B)
     writer, client, log = server.client(), proxy.client(), server.member.backend
     proxy.member.availability.has_storm = True
-    log.confirm_reads = server.member.feed.confirm_reports = lambda then: net.clock.callLater(2, then, True)
+    log.confirm_reads = server.feed.confirm_reports = lambda then: net.clock.callLater(2, then, True)
     net.wait(5, lambda: writer.send(set_data(1, b"/")))
     assert proxy.member.backend.reaches_leader
     assert (proxy.member.backend.changes, client.is_closed) == (0, False)
-    log.confirm_reads = server.member.feed.confirm_reports = lambda _then: None
+    log.confirm_reads = server.feed.confirm_reports = lambda _then: None
     net.wait(3.5)
     assert not proxy.member.backend.reaches_leader
 
@@ -53,12 +53,12 @@ def test_an_upstream_that_is_slow_in_a_storm_is_kept_while_it_sends_commands(net
 def test_a_slow_upstream_that_sends_commands_is_left_only_for_a_faster_one(net, others_delay_s, address):
     server, proxy = net.server(A, B), net.proxy(A, B)
     writer, client, log = server.client(), proxy.client(), server.member.backend
-    first = server.member.feed._downstreams[net.pipe_of(proxy).upstream_end]
+    first = server.feed._downstreams[net.pipe_of(proxy).upstream_end]
 
     def confirm(then):
         net.clock.callLater(1.5 if getattr(then, "func", None) == first._confirmed else others_delay_s, then, True)
 
-    log.confirm_reads = server.member.feed.confirm_reports = confirm
+    log.confirm_reads = server.feed.confirm_reports = confirm
     net.wait(10, lambda: writer.send(set_data(1, b"/")))
     upstream = proxy.member.backend
     assert (upstream.address, upstream.changes, client.is_closed) == (address, address != A, False)

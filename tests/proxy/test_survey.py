@@ -13,13 +13,13 @@ def chain(net):
     far = net.proxy("near:2889", **{"proxy.name": "far"})
     net.wait(1.5)
     for each in server, near, far:
-        each.member.survey.on("clients", lambda _question, site=each: len(site.member.admission))
+        each.parts.survey.on("clients", lambda _question, site=each: len(site.member.admission))
     return server, near, far
 
 
 def ask(site, topic="clients", question=None, wait_s=0.2):
     replies = []
-    Deferred.fromCoroutine(site.member.survey.ask(topic, question)).addCallback(replies.extend)
+    Deferred.fromCoroutine(site.parts.survey.ask(topic, question)).addCallback(replies.extend)
     site.net.wait(wait_s)
     return {each.name: each.error or each.answer for each in replies}
 

@@ -28,7 +28,7 @@ def test_a_client_writes_reads_and_watches_through_a_chain(net):
     assert client.replies() == [(-1, CHANGED)]
     assert state(second.member.tree) == state(first.member.tree) == state(server.member.tree)
     net.wait(2.1)
-    assert [(each.name, each.via) for each in server.member.feed.proxies()] == [("first", ""), ("second", "first")]
+    assert [(each.name, each.via) for each in server.feed.proxies()] == [("first", ""), ("second", "first")]
 
 
 def test_a_read_waits_for_what_was_committed_before_it(net):
@@ -137,7 +137,7 @@ def test_a_slow_proxy_is_dropped_and_comes_back_with_a_snapshot(net):
     for xid in range(2, 20):
         assert server.ask(writer, set_data(xid, b"/a", bytes(1_000_000))) == [(xid, 0)]
     net.wait(0.5)
-    assert (server.member.feed.dropped_count, proxy.member.backend.snapshots, client.is_closed) == (1, 2, True)
+    assert (server.feed.dropped_count, proxy.member.backend.snapshots, client.is_closed) == (1, 2, True)
     assert proxy.member.tree.nodes == server.member.tree.nodes
     assert client.session_id in server.member.tree.sessions
 
@@ -189,7 +189,7 @@ def test_a_proxy_follows_another_cluster_only_with_a_majority_of_its_addresses(n
     net.wait(3)
     assert b"/old" in proxy.member.tree.nodes
     assert "it belongs to cluster 2222" in proxy.member.backend.fault
-    net.listening[C] = new.member
+    net.listening[C] = new.parts
     net.wait(3)
     assert (proxy.member.backend.cluster_id, proxy.member.tree.nodes) == ("22" * 16, new.member.tree.nodes)
 

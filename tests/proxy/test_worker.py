@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from tests.proxy.harness import Site
-from znoded.daemon.front_end import Hosting
+from znoded.daemon.server import Hosting
 from znoded.daemon.worker import PARENT, assemble_worker
 from znoded.server.listeners import Listeners
 from znoded.tree.migration.commands import LINK, LINK_COUNT_BITS, begin, of_link
@@ -13,10 +13,11 @@ from znoded.tree.migration.state import Phase
 def test_a_worker_gives_its_clients_to_the_parent_when_the_cluster_follows_zookeeper_again(net):
     parent = net.server(PARENT)
     member, feed = parent.member, SimpleNamespace(connect=net._connect, catch_up=lambda _applied_index: None)
-    worker = assemble_worker(member.config, net.clock, feed, None, Hosting(Listeners(net.clock))).front_end
-    worker.start()
+    proxy = assemble_worker(member.config, net.clock, feed, None, Hosting(Listeners(net.clock)))
+    worker = proxy.front_end
+    proxy.start()
     net.wait(0.2)
-    at_parent, at_worker = parent.client(), Site(net, worker).client()
+    at_parent, at_worker = parent.client(), Site(net, proxy.server).client()
 
     member.backend.propose([begin(0, Phase.FROZEN, member.tree.term)])
     net.wait_pinging(3, at_parent, at_worker)

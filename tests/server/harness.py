@@ -161,9 +161,10 @@ class House:
             "words": {"allow": ["*"]},
         }
         self.clock = MemoryReactorClock()
-        self.member = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
+        assembled = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
+        self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica: HandReplica = self.member.backend  # type: ignore[assignment]
-        self.member.start()
+        assembled.start()
         self.replica.commit()
 
     def connect(self, host: str = "127.0.0.1") -> Client:
@@ -282,7 +283,8 @@ class GatedHouse(House):
     def __init__(self, **keys: Any) -> None:
         super().__init__(**keys)
         self.rounds: list[Callable[[bool], None]] = []
-        self.member.gate = self.member.pipeline._gate = self.member.handshake._gate = ReadGate(
+        self.member.handshake._confirm_reads = self.rounds.append
+        self.member.gate = self.member.pipeline.gate = ReadGate(
             self.clock,
             self.member.pipeline.serve,
             self.rounds.append,

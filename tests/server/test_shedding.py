@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 
 from tests.server.harness import House, create
 from znoded.admin.sessions import session_text
-from znoded.daemon.native_api import reads_of
+from znoded.daemon.server import reads_of
 from znoded.http.errors import RouteError
 from znoded.member.rebalance_routes import Rebalance
 
@@ -27,7 +27,7 @@ def post(house, handler, body=None):
     """A list that gets the answer, or the error."""
     call = SimpleNamespace(body=json.dumps(body).encode(), number=lambda name, *_: QUERY[name])
     results = []
-    routes = Rebalance(reads_of(house.member), house.member.survey)
+    routes = Rebalance(reads_of(house.member), house.parts.survey)
     Deferred.fromCoroutine(handler(routes, call)).addErrback(lambda failure: failure.value).addCallback(results.append)
     return results
 

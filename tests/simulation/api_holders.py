@@ -25,7 +25,7 @@ from znoded.api.items import Fields
 from znoded.api.lock_operations import LockOperations
 from znoded.api.locks import Locks
 from znoded.api.operations import Operations
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 from znoded.tree.acl import SUPER
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class ApiHolders:
     def routes_of(self, server: Server) -> Routes:
         """Called by its process. The API starts with its first use, so that other runs do not pay for it."""
         if server.process not in self._routes:
-            backend = api_backend(server.member)
+            backend = api_backend(server.parts)
             backend.start()
             self._routes[server.process] = Routes(backend)
         return self._routes[server.process]

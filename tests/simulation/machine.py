@@ -215,7 +215,8 @@ class Machine:
         """As `member_features` does."""
         config = self.simulation.config_of(self.number)
         reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
-        self.member = assemble_member(config, reactor, self.make_replica, self._rejoin)
+        assembled = assemble_member(config, reactor, self.make_replica, self._rejoin)
+        self.parts, self.member = assembled.server, assembled.server.front_end
         self.tree = cast(ObservedTree, self.member.tree)
         self.tree.observe = self._applied
         self.tree.loaded = self._loaded
@@ -226,7 +227,7 @@ class Machine:
         self._files = FileMembership(self.member.state, self.replica, self.changes, reactor, None)
         memory = self.simulation.features.memory
         self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.room_of, self.number))
-        started: Deferred[Any] = self.member.start()
+        started: Deferred[Any] = assembled.start()
         if memory.is_limited and self.level >= Level.HEALING:
             started.addCallback(lambda _none: self._memory.start())
         if config.cell.members and self.level > Level.BASE:
@@ -532,8 +533,9 @@ class Rehearsal(Machine):
         self.process = process = Process(self.world, "rehearsal", 1.0, 0.0, self._look)
         config = self.simulation.config_of(self.number)
         config = replace(config, cell=replace(config.cell, members={}))
-        self.member = assemble_member(config, ProcessReactor(process, self._look), self.make_replica)
-        self.member.start()
+        assembled = assemble_member(config, ProcessReactor(process, self._look), self.make_replica)
+        self.member = assembled.server.front_end
+        assembled.start()
         while not self.member.availability.serving:
             self.world.next()
         self.end()

@@ -203,7 +203,7 @@ class Moves:
                 Reads(member.tree, member.availability, member.gate, member.reactor),
                 member.backend.propose,
             )
-            self._routes[machine.process] = tenant_moves.Moves(reads, member.moves, propose, lambda: HERE)
+            self._routes[machine.process] = tenant_moves.Moves(reads, machine.parts.moves, propose, lambda: HERE)
         handler = getattr(self._routes[machine.process], "step" if route in tenant_moves.STEPS else route)
         serving = Deferred.fromCoroutine(handler(SimpleNamespace(name=route, body=json.dumps(fields).encode())))
 

@@ -210,7 +210,7 @@ def _reads_overtake_their_sessions_writes() -> list[Plant]:
 def _clients_stay_when_a_snapshot_comes() -> list[Plant]:
     def load(member: Any, read_table: Any) -> None:
         member.tree.load(read_table)
-        member.track_sessions()
+        member.state.track_sessions()
 
     return [(FrontEnd, "load", lambda _: load)]
 

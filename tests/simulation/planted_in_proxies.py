@@ -26,13 +26,15 @@ def _a_proxy_reads_without_confirmation() -> list[Plant]:
 
 def _a_proxy_does_not_report_again() -> list[Plant]:
     def change(reached: Any) -> Any:
-        return lambda server: server.feed.reports_lost() if server.config.is_proxy else reached(server)
+        return lambda server: (
+            [each.leader_reached() for each in server.observers] if server.config.is_proxy else reached(server)
+        )
 
     return [(FrontEnd, "leader_reached", change)]
 
 
 def _proxies_are_not_told_of_lost_reports() -> list[Plant]:
-    return [(Feed, "reports_lost", _nothing)]
+    return [(Feed, "leader_reached", _nothing)]
 
 
 def _a_proxy_reports_no_sessions() -> list[Plant]:
@@ -65,7 +67,7 @@ def _a_proxy_closes_connections_at_a_change() -> list[Plant]:
     def change(started: Any) -> Any:
         def closing(upstream: Any) -> None:
             started(upstream)
-            upstream._front.state.admission.abort(lambda _connection: True)
+            upstream._state.admission.abort(lambda _connection: True)
 
         return closing
 

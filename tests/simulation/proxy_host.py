@@ -105,14 +105,14 @@ class ProxyHost:
         make_upstream = partial(Upstream, shuffle=proxies.chance.shuffle)
         with patch("socket.gethostname", lambda: "proxy"):  # its length decides how long a status takes
             proxy = assemble_proxy(config, reactor, (), Route(partial(self._connect, process)), make_upstream)
-        self.member, self.health = proxy.front_end, proxy.health
+        self.parts, self.member, self.health = proxy.server, proxy.front_end, proxy.health
         self.member.listeners.open = _open_no_port  # type: ignore[method-assign]
         self.member.load = partial(self._load, self.member.load)  # type: ignore[method-assign]
         self.tree = cast(ObservedTree, self.member.tree)
         self.tree.observe = self.simulation.reference.applied
         self.tree.loaded = self.simulation.reference.loaded
         self.simulation.proxy_began(self)
-        self.member.start().addErrback(self._failed)
+        proxy.start().addErrback(self._failed)
 
     def _load(self, load: Callable[[ReadTable], None], read_table: ReadTable) -> None:
         self.proxies.witness.loads_snapshot(self)
@@ -215,7 +215,7 @@ class ProxyHost:
             connected.errback(ConnectionRefusedError())
         else:
             front_end = server.member
-            incoming = proxy_acceptor(front_end.reactor, front_end.config, front_end.feed).buildProtocol(None)
+            incoming = proxy_acceptor(front_end.reactor, front_end.config, server.parts.feed).buildProtocol(None)
             link, pipe = factory.buildProtocol(None), Pipe(self.world, self.proxies.chance, self.number, number)
             near = PipeEnd(pipe, process, link, self.up)
             near.on_arrival = self._heard_above

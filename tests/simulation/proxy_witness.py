@@ -69,7 +69,7 @@ class ProxyWitness:
         server = self._proxies.server(host.pipe_of(host.member.backend._link).upstream)
         could_resume = (
             self._proxies.keeps_all
-            and server.member.feed.backlog._loaded.log_index <= host.member.backend._copy.position.log_index
+            and server.parts.feed.backlog._loaded.log_index <= host.member.backend._copy.position.log_index
         )
         is_same_process = server.process is host.pipe_of(host.member.backend._link).far.process
         text = f"proxy {host.number} loads a snapshot, and {server.number} has all after zxid {host.tree.zxid}"

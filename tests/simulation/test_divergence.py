@@ -383,7 +383,7 @@ def test_a_proxy_of_a_chain_that_differs_loads_a_snapshot_and_raises_the_alarm(c
     corrupt(odd.tree, b"/a")
     cell.until(lambda: odd.member.state.divergences > 0)
     assert cell.served() == {b"data"}
-    cell.until(lambda: cell.alarms() == {(b"proxy " + odd.member.backend._front.statuses()[0].name.encode(),)})
+    cell.until(lambda: cell.alarms() == {(b"proxy " + odd.member.backend._listener.statuses()[0].name.encode(),)})
     cell.until(lambda: not any(each.health.fault for each in hosts))
     assert (cell.served(), cell.exits) == ({b"data"}, {})
     assert [each.member.state.divergences for each in hosts] == [each is odd for each in hosts]
@@ -401,7 +401,7 @@ def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repair
     cell.create(b"/b")
     corrupt(odd.tree, b"/a")
     corrupt(host.tree, b"/a")
-    cell.until(lambda: host.member.state.divergences > 0 and not odd.member.feed.has_subscribers)
+    cell.until(lambda: host.member.state.divergences > 0 and not odd.parts.feed.has_subscribers)
     assert (odd.replica._digests._evidence, cell.served()) == (None, {b"data"})
     cell.until(lambda: not odd.runs)
     odd.start()

@@ -222,7 +222,7 @@ def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
     house.policy(name.encode(), writes_per_second=1)
     house.root.send(create(1, f"/{name}".encode()), set_data(2, f"/{name}".encode()))
     registry = CollectorRegistry()
-    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(house.member.tree, house.member.tenancy)))
+    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(house.member.tree, house.parts.tenancy)))
     samples = [
         each for family in text_string_to_metric_families(generate_latest(registry).decode()) for each in family.samples
     ]

@@ -54,6 +54,7 @@ class Backend:
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
         limiter: Limiter,

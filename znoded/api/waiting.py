@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from znoded.api import errors
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled, scheduler_of
-from znoded.server.subscribers import Subscribers
+from znoded.server.hooks import TreeObserver
 from znoded.tree.tree import Tree
 
 log = Logger()
@@ -33,12 +33,12 @@ def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
     return done
 
 
-class Waiting:
-    """Those that wait for something at one member."""
+class Waiting(TreeObserver):
+    """The API requests of one front end that wait for the tree to change."""
 
-    def __init__(self, tree: Tree, applied: Subscribers[[]], reactor: Reactor) -> None:
+    def __init__(self, tree: Tree, observers: list[TreeObserver], reactor: Reactor) -> None:
         self._tree = tree
-        self._batches = applied
+        self._observers = observers
         self._reactor = reactor
         self._is_waking = False
         self._until: dict[Deferred[None], Callable[[], bool]] = {}
@@ -49,11 +49,12 @@ class Waiting:
 
     def start(self) -> None:
         """Begin to be woken by what is applied."""
-        self._batches.add(self._applied)
+        self._observers.append(self)
 
     def stop(self) -> None:
-        """Sleep on."""
-        self._batches.discard(self._applied)
+        """Stop following the tree."""
+        if self in self._observers:
+            self._observers.remove(self)
 
     async def sleep(self, time_s: float) -> None:
         """Return after so long."""
@@ -125,7 +126,7 @@ class Waiting:
         while self._work and self._reactor.seconds() < deadline_s:
             await self.sleep(RETRY_S)
 
-    def _applied(self) -> None:
+    def after_replies(self, commands: list[bytes]) -> None:
         if not self._is_waking:
             self._is_waking = True
             self._reactor.callLater(0, scheduler_of(self._reactor).run, self._wake, self)

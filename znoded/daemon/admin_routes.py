@@ -29,7 +29,7 @@ from znoded.api.locks import Locks
 from znoded.backup.routes import Backup
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import Server, api_backend
 from znoded.http.gate import Access, Gate
 from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
@@ -126,22 +126,24 @@ def member_router(config: Config, access: OperatorAccess, handlers: Sequence[obj
     return Router(ROUTES, handlers, process, Gate(lambda: config, access))
 
 
-def proxy_router(proxy: FrontEnd[Any], metrics: Collector, readiness: LookAtReadiness) -> Router:
+def proxy_router(proxy: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> Router:
     """The router of a proxy, or of one cell of a proxy with several."""
-    return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy))
+    return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy.front_end))
 
 
-def cells_router(cells: Cells, proxies: Mapping[str, FrontEnd[Any]], metrics: Collector) -> Router:
+def cells_router(cells: Cells, proxies: Mapping[str, Server[Any]], metrics: Collector) -> Router:
     """The default cell's routes are also at the root, where the `znoded` command looks for them."""
-    mounts = {f"/cells/{name}": proxy_router(each, metrics, each.role.readiness) for name, each in proxies.items()}
+    mounts = {
+        f"/cells/{name}": proxy_router(each, metrics, each.front_end.role.readiness) for name, each in proxies.items()
+    }
     proxy = proxies[cells.default.name]
-    handlers = [cells, *front_end_handlers(proxy, metrics, proxy.role.readiness)]
-    return Router((*ROUTES, *CELLS_ROUTES), handlers, PROXY, _gate(proxy), mounts)
+    handlers = [cells, *front_end_handlers(proxy, metrics, proxy.front_end.role.readiness)]
+    return Router((*ROUTES, *CELLS_ROUTES), handlers, PROXY, _gate(proxy.front_end), mounts)
 
 
-def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: LookAtReadiness) -> list[object]:
+def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> list[object]:
     """Those of the routes that run on every process."""
-    backend = api_backend(front_end)  # never started, so it cannot write
+    front_end, backend = server.front_end, api_backend(server)  # never started, so it cannot write
     reads, words, config = backend.reads, front_end.words, front_end.config
     number = None if config.is_proxy else config.member
     return [
@@ -160,12 +162,12 @@ def front_end_handlers(front_end: FrontEnd[Any], metrics: Collector, readiness: 
             number,
             lambda command: front_end.backend.propose([command]),
         ),
-        LoadReports(reads, front_end.survey),
+        LoadReports(reads, server.survey),
         Page(),
         ClusterView(words, reads.tree, front_end.sessions, lambda: front_end.backend.writable),
         TreeViews(reads),
         LockViews(reads, Locks(backend)),
-        TenantViews(reads, partial(usage_of, front_end.tenancy)),
+        TenantViews(reads, partial(usage_of, server.tenancy)),
     ]
 
 

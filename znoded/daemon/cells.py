@@ -23,9 +23,8 @@ from znoded.daemon.common_features import (
     slow_log,
 )
 from znoded.daemon.features import Feature, drain_features, metrics_of, start_features, stop_features
-from znoded.daemon.front_end import FrontEnd, Hosting
-from znoded.daemon.native_api import api_backend
 from znoded.daemon.proxy import Proxy, assemble_proxy
+from znoded.daemon.server import Hosting, api_backend
 from znoded.daemon.service import Process
 from znoded.metrics.metric import Metric
 from znoded.net.reactor.interface import Reactor
@@ -34,7 +33,6 @@ from znoded.proxy.cells.api import SharedSite
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.operators import Cells, CellsOperators
 from znoded.proxy.cells.router import Router
-from znoded.proxy.upstream import Upstream
 from znoded.server.admission import Occupancy
 from znoded.status.slow_log import measured_requests
 
@@ -52,7 +50,7 @@ def assemble_cells(
         is_default = name == default_cell(config)
         hosting = replace(next_hosting(), has_own_ports=is_default, router=router, cell_name=name, occupancy=occupancy)
         proxy = proxies[name] = assemble(cell_config(config, name), hosting)
-        its = proxy.front_end
+        its = proxy.server.front_end
         return Cell(
             name,
             its.state,
@@ -78,35 +76,34 @@ def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Fea
         lambda: replace(workers.hosting(), on_listening=partial(listening.callback, None)),
         lambda its_config, hosting: assemble_proxy(its_config, reactor, own_keys, hosting=hosting),
     )
-    front_ends = {name: proxy.front_end for name, proxy in proxies.items()}
+    servers = {name: proxy.server for name, proxy in proxies.items()}
+    front_ends = [server.front_end for server in servers.values()]
     endpoint = config.api.listen
-    site = SharedSite(router, lambda cell: api_backend(front_ends[cell.name])) if endpoint else None
+    site = SharedSite(router, lambda cell: api_backend(servers[cell.name])) if endpoint else None
 
     def api_metrics_of(cell: Cell) -> Iterator[Metric]:
         if site:
             yield from site.metrics_of(cell)
 
-    first = [*process_features(process, memory_monitor(process, front_ends.values())), Feature(may_wait=lambda: True)]
+    first = [*process_features(process, memory_monitor(process, front_ends)), Feature(may_wait=lambda: True)]
     features = [
-        *workers.around(list(front_ends.values()), router.start, lambda: list(site.open_channels) if site else []),
+        *workers.around(front_ends, router.start, lambda: list(site.open_channels) if site else []),
         Feature(stop=router.stop),
         *([Feature(stop=site.stop, metrics=[site.metrics])] if site else []),
         *(
-            _in_background(process, _cell_features(process, cell, front_ends[name], site))
+            _in_background(process, _cell_features(process, cell, proxies[name], site))
             for name, cell in router.cells.items()
         ),
         Feature(start=lambda: listening),
         *([port(partial(site.listen, endpoint))] if site and endpoint else []),
     ]
     operators = CellsOperators(router, reactor, api_metrics_of, *metrics_of(first), *metrics_of(features))
-    routes = cells_router(Cells(router, reactor, workers.fault), front_ends, operators.collector)
+    routes = cells_router(Cells(router, reactor, workers.fault), servers, operators.collector)
     return [*first, admin_listener(operators, routes), *features]
 
 
-def _cell_features(
-    process: Process, cell: Cell, front_end: FrontEnd[Upstream], site: SharedSite | None
-) -> list[Feature]:
-    feed_port = proxy_port(front_end)
+def _cell_features(process: Process, cell: Cell, proxy: Proxy, site: SharedSite | None) -> list[Feature]:
+    feed_port = proxy_port(proxy.server)
 
     async def listen_for_proxies() -> None:
         try:
@@ -115,8 +112,8 @@ def _cell_features(
             log.error("no proxy can follow cell {cell} here until a restart: {error}", cell=cell.name, error=error)
 
     return [
-        Feature(start=front_end.start),
-        slow_log(process.reactor, lambda: measured_requests(front_end.stats, process.config)),
+        Feature(start=proxy.start),
+        slow_log(process.reactor, lambda: measured_requests(cell.state.stats, process.config)),
         Feature(start=lambda: site.add(cell) if site else None),
         Feature(start=process.garbage.freeze),
         replace(feed_port, start=listen_for_proxies),

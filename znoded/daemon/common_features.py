@@ -15,8 +15,8 @@ from znoded.api.metrics import api_metrics
 from znoded.api.site import ApiSite
 from znoded.config import Config
 from znoded.daemon.features import Feature
-from znoded.daemon.front_end import FrontEnd, Hosting, stop_all
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.front_end import FrontEnd, stop_all
+from znoded.daemon.server import Hosting, Server, api_backend
 from znoded.daemon.service import Process
 from znoded.http.router import Router
 from znoded.net.listen import Listener, reached_at
@@ -26,9 +26,7 @@ from znoded.proxy.workers.pool import Pool
 from znoded.server.drain import Drainable
 from znoded.server.listeners import Listeners
 from znoded.server.monitors.memory import MemoryMonitor
-from znoded.status.four_letter_words import Words
 from znoded.status.process import garbage_metrics
-from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog
 
 
@@ -74,21 +72,23 @@ def port(listen: Callable[[], Awaitable[Listener | None]]) -> Feature:
     return Feature(start, stop, drain=close)
 
 
-def proxy_port(front_end: FrontEnd[Any]) -> Feature:
-    return port(lambda: listen_for_proxies(front_end.reactor, front_end.config, front_end.feed))
+def proxy_port(server: Server[Any]) -> Feature:
+    return port(lambda: listen_for_proxies(server.front_end.reactor, server.front_end.config, server.feed))
 
 
-def native_api(front_end: FrontEnd[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
+def native_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
     """The feature, and its open connections. The site is made at the start, with the limits that a proxy inherits."""
     site: ApiSite | None = None
 
     async def listen() -> Listener | None:
         nonlocal site
-        if not (endpoint := front_end.config.api.listen):
+        if not (endpoint := server.front_end.config.api.listen):
             return None
-        site = ApiSite(api_backend(front_end))
+        site = ApiSite(api_backend(server))
         site.start()
         return await site.listen(endpoint)
+
+    listener = port(listen)
 
     async def stop() -> None:
         await listener.stop()
@@ -99,8 +99,7 @@ def native_api(front_end: FrontEnd[Any]) -> tuple[Feature, Callable[[], list[Dra
         if site:
             site.abort_connections()
 
-    front_end.shedding.api = lambda: site
-    listener = port(listen)
+    server.shedding.api = lambda: site
     feature = Feature(listener.start, stop, listener.drain, disconnect, metrics=[lambda: api_metrics(site)])
     return feature, lambda: list(site.open_channels) if site else []
 
@@ -116,11 +115,7 @@ class Workers:
         """For the front end that is assembled next."""
         if (pool := self._pool) is None:
             return Hosting(self._listeners)
-
-        def make_words(front_end: FrontEnd[Any], status: ServerStatus) -> Words:
-            return pool.add_cell(front_end.state, front_end.availability, front_end.feed, status)
-
-        return Hosting(self._listeners, make_words=make_words, mark=pool.mark, publish_index=pool.next_publisher())
+        return Hosting(self._listeners, make_words=pool.add_cell, mark=pool.mark, publish_index=pool.next_publisher())
 
     def fault(self) -> str:
         """Why the process is not ready, if its front ends are."""

@@ -17,10 +17,7 @@ def _nothing() -> None:
 
 @dataclass(frozen=True)
 class Feature:
-    """Features start in the order of their list, and stop in reverse. Each step may return something to wait for.
-
-    One that follows the tree adds itself to `FrontEnd.applied` while it runs, and is then called once a batch.
-    """
+    """Features start in the order of their list, and stop in reverse. Each step may return something to wait for."""
 
     start: Callable[[], Any] = _nothing
     #: Called also if `start` has failed, or was never reached.

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from znoded.admin.listeners import OperatorListeners
@@ -21,33 +23,83 @@ from znoded.daemon.common_features import (
     slow_log,
 )
 from znoded.daemon.features import Feature, metrics_of
-from znoded.daemon.front_end import FrontEnd, Hosting, Role
+from znoded.daemon.front_end import FrontEnd, Role
+from znoded.daemon.server import Hosting, Server
 from znoded.daemon.service import Process
 from znoded.net.reactor.interface import Reactor
-from znoded.proxy.copy import Front
+from znoded.proxy.copy import StoredHistory
+from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.wire import ProxyStatus, index_of
 from znoded.proxy.health import ProxyHealth
 from znoded.proxy.identity import ProxyIdentity
 from znoded.proxy.link import Route, route_of
 from znoded.proxy.settings import InheritedSettings
 from znoded.proxy.status import UpstreamStatus
-from znoded.proxy.upstream import Upstream
+from znoded.proxy.upstream import Upstream, UpstreamListener
+from znoded.proxy.workers.progress import ParentFeed
 from znoded.server.availability import Availability
+from znoded.server.backend import Uplink
 from znoded.server.listeners import Listeners
 from znoded.server.state import ServerState
-from znoded.status.four_letter_words import Words
 from znoded.status.slow_log import measured_requests
+from znoded.tree.tables import ReadTable
 
 log = Logger()
 
 
 @dataclass(frozen=True)
 class Proxy:
-    """A front end, and the parts beside it that only a proxy has. Its start fires once it has a current copy."""
+    """A server with the parts that only a proxy has. It is the `UpstreamListener` of its back end."""
 
-    front_end: FrontEnd[Upstream]
+    server: Server[Upstream]
     health: ProxyHealth
     settings: InheritedSettings
     status: UpstreamStatus
+    identity: ProxyIdentity
+    #: Whether the process has other cells, which it goes on to serve if this one fails.
+    fails_alone: bool
+
+    def start(self) -> Deferred[None]:
+        """Fires when it has a current copy."""
+        listener: UpstreamListener = self
+        return self.server.start(listener)
+
+    @property
+    def front_end(self) -> FrontEnd[Upstream]:
+        return self.server.front_end
+
+    @property
+    def feed(self) -> Feed:
+        return self.server.feed
+
+    @property
+    def has_storm(self) -> bool:
+        return self.front_end.availability.has_storm
+
+    def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
+        self.front_end.apply_batch(first_index, commands)
+
+    def load(self, read_table: ReadTable) -> None:
+        self.front_end.load(read_table)
+
+    def leader_reached(self) -> None:
+        self.front_end.leader_reached()
+
+    def inherit(self, settings: Mapping[str, Any]) -> None:
+        self.settings.inherit(settings)
+
+    def statuses(self) -> list[ProxyStatus]:
+        """A worker has none: it is a part of its parent."""
+        return [] if self.front_end.state.is_worker else self.status.statuses(self.settings.laxer)
+
+    def diverged(self, index: int) -> None:
+        state, identity = self.front_end.state, self.identity
+        state.disown_answers()
+        subject = f"a worker on {identity.host_name}" if state.is_worker else f"proxy {identity.name}"
+        self.front_end.alarms.found(subject, index)
+
+    def failed(self, error: BaseException) -> None:
+        (self.health.cell_failed if self.fails_alone else self.front_end.fail)(error)
 
 
 def assemble_proxy(
@@ -58,87 +110,74 @@ def assemble_proxy(
     make_upstream: Callable[..., Upstream] = Upstream,
     hosting: Hosting | None = None,
     *,
-    is_worker: bool = False,
+    parent: ParentFeed | None = None,
     shows_members: bool = False,
 ) -> Proxy:
     """`own_keys` are not inherited from the cluster. `route` is by default that of the configuration.
 
-    Unless it `shows_members`, /zookeeper/config is empty as at a standalone server: Curator would connect to them.
+    A worker has a `parent`. Unless it `shows_members`, /zookeeper/config is empty as at a standalone server: Curator
+    would connect to the members.
     """
-
-    def fail(error: BaseException) -> None:
-        """A worker exits even if it has other cells: a new process gets new copies."""
-        (health.cell_failed if router and not is_worker else front_end.fail)(error)
-
-    def diverged(index: int) -> None:
-        front_end.disown_answers()
-        front_end.alarms.found(f"a worker on {identity.host_name}" if is_worker else f"proxy {identity.name}", index)
-
-    def inherited(config: Config) -> None:
-        words.allow(config.words.allow)
-        front_end.delivery.follow_audit_settings()
-        front_end.pipeline.limit_frames(config.limits.frame_bytes)
-
-    def settings_changed() -> None:
-        front_end.feed.settings_changed()
-        front_end.report_in_time()
+    hosting = hosting or Hosting(Listeners(reactor))
+    router, is_worker, history = hosting.router, parent is not None, StoredHistory()
+    state = ServerState(
+        config,
+        history.read,
+        shows_members=shows_members,
+        is_worker=is_worker,
+        cell_name=hosting.cell_name,
+        occupancy=hosting.occupancy,
+    )
+    upstream = make_upstream(state, history, reactor, route or route_of(config, reactor))
+    availability = Availability(state.tree, upstream)
+    health = ProxyHealth(state, availability, upstream, reactor)
+    identity = ProxyIdentity(state, hosting.listeners)
+    uplink = Uplink(
+        open_session=upstream.open_session,
+        confirm_reports=upstream.confirm_reports,
+        name=lambda: f"proxy {identity.name}",
+        neighbours=lambda: [upstream.neighbour()],
+    )
+    feed = Feed(state, availability, upstream, reactor, uplink, hosting.publish_index)
+    cells = router.cells if router else {}
+    status = UpstreamStatus(
+        upstream, state, feed, identity, health, lambda: {name: cell.upstream_status for name, cell in cells.items()}
+    )
 
     def tick() -> None:
         """After a live export, a worker's clients go to the parent: a cutover counts only a member's own."""
         if is_worker and availability.follows:
             state.admission.abort(lambda connection: connection.live is not None)
 
-    hosting = hosting or Hosting(Listeners(reactor))
-    router = hosting.router
-    state: ServerState = ServerState(
-        config,
-        lambda *stored: upstream.read_stored(*stored),
-        shows_members=shows_members,
-        is_worker=is_worker,
-        cell_name=hosting.cell_name,
-        occupancy=hosting.occupancy,
-    )
-    front = Front(
-        state,
-        feed=lambda: front_end.feed,
-        has_storm=lambda: availability.has_storm,
-        apply_batch=lambda first_index, commands: front_end.apply_batch(first_index, commands),
-        load=lambda read_table: front_end.load(read_table),
-        leader_reached=lambda: front_end.leader_reached(),
-        diverged=diverged,
-        inherit=lambda upstreams: settings.inherit(upstreams),
-        statuses=lambda: [] if is_worker else identity.statuses(),  # a worker is a part of its parent
-    )
-    upstream: Upstream = make_upstream(config, reactor, front, fail, route or route_of(config, reactor))
-    availability: Availability = Availability(state.tree, upstream)
-    health = ProxyHealth(state, availability, upstream, reactor)
-    settings: InheritedSettings = InheritedSettings(state, availability, own_keys, inherited, settings_changed)
+    def catch_up() -> None:
+        if parent and upstream.reaches_leader:
+            parent.catch_up(partial(index_of, state.tree))
+
     role = Role(
-        start_backend=upstream.start,
+        uplink=uplink,
+        status=status,
         readiness=health.readiness,
-        open_session=upstream.open_session,
-        confirm_reports=upstream.confirm_reports,
-        words=lambda: words,
         tick=tick,
         log_start=lambda: _log_start(state, identity.name, upstream.cluster_id),
-        name=lambda: f"proxy {identity.name}",
-        above=lambda: [upstream.neighbour()],
+        catch_up=catch_up if is_worker else None,
     )
-    front_end: FrontEnd[Upstream] = FrontEnd(state, availability, upstream, reactor, role, hosting)
-    identity: ProxyIdentity = ProxyIdentity(
-        state, upstream, settings, front_end.feed, front_end.clients, lambda: words.server
+    server = Server(
+        state=state, availability=availability, backend=upstream, reactor=reactor, feed=feed, role=role, hosting=hosting
     )
-    status = UpstreamStatus(
-        upstream,
-        state,
-        front_end.clients,
-        front_end.feed,
-        lambda: identity.name,
-        lambda: health.fault,
-        lambda: {name: cell.upstream_status for name, cell in router.cells.items()} if router else {},
-    )
-    words: Words = hosting.make_words(front_end, front_end.make_status(status))
-    return Proxy(front_end, health, settings, status)
+    front_end = server.front_end
+
+    def inherited(config: Config) -> None:
+        front_end.words.allow(config.words.allow)
+        front_end.delivery.follow_audit_settings()
+        front_end.pipeline.limit_frames(config.limits.frame_bytes)
+
+    def settings_changed() -> None:
+        feed.settings_changed()
+        front_end.report_in_time()
+
+    settings = InheritedSettings(state, availability, own_keys, inherited, settings_changed)
+    # A worker exits even if it has other cells: a new process gets new copies.
+    return Proxy(server, health, settings, status, identity, fails_alone=router is not None and not is_worker)
 
 
 def _log_start(state: ServerState, name: str, cluster_id: str) -> None:
@@ -162,27 +201,28 @@ def proxy_features(
 ) -> list[Feature]:
     """It counts as started before it has an upstream: the members may be started only after it, or never.
 
-    The features of `beside(proxy)` run while it waits for one, too.
+    The features of `beside(front_end)` run while it waits for one, too.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
     hosting = replace(workers.hosting(), on_listening=partial(process.supervisor.started, "waiting for an upstream"))
-    proxy = assemble_proxy(config, reactor, own_keys, hosting=hosting).front_end
-    api, api_connections = native_api(proxy)
+    proxy = assemble_proxy(config, reactor, own_keys, hosting=hosting)
+    server, front_end = proxy.server, proxy.front_end
+    api, api_connections = native_api(server)
     first = [
-        *process_features(process, memory_monitor(process, [proxy])),
+        *process_features(process, memory_monitor(process, [front_end])),
         Feature(may_wait=lambda: True),
-        *beside(proxy),
+        *beside(front_end),
     ]
     features = [
-        *workers.around([proxy], proxy.start, api_connections),
-        slow_log(reactor, lambda: measured_requests(proxy.stats, config)),
-        proxy_port(proxy),
+        *workers.around([front_end], proxy.start, api_connections),
+        slow_log(reactor, lambda: measured_requests(front_end.stats, config)),
+        proxy_port(server),
         api,
     ]
-    operators = OperatorListeners(proxy.words.server, reactor, *metrics_of(first), *metrics_of(features))
+    operators = OperatorListeners(front_end.words.server, reactor, *metrics_of(first), *metrics_of(features))
     return [
         *first,
-        admin_listener(operators, proxy_router(proxy, operators.collector, workers.readiness(proxy))),
+        admin_listener(operators, proxy_router(server, operators.collector, workers.readiness(front_end))),
         *features,
     ]

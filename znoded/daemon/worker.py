@@ -8,10 +8,9 @@ from dataclasses import replace
 from znoded.config import Config
 from znoded.config.memory import process_count
 from znoded.config.proxy_file import HISTORY_BYTES
-from znoded.daemon.front_end import Hosting
 from znoded.daemon.proxy import Proxy, assemble_proxy
+from znoded.daemon.server import Hosting
 from znoded.net.reactor.interface import Reactor
-from znoded.proxy.feed.wire import index_of
 from znoded.proxy.link import Route
 from znoded.proxy.workers.progress import ParentFeed
 from znoded.status.four_letter_words import Words
@@ -26,24 +25,11 @@ Relay = Callable[[bytes, bytes, Callable[[bytes], None]], None]
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:
     """`config` is that of the parent's front end. All inherited keys are taken from there."""
-
-    def applied_index() -> int:
-        return index_of(worker.front_end.tree)
-
-    def catch_up() -> None:
-        if worker.front_end.backend.reaches_leader:
-            feed.catch_up(applied_index)
-
-    hosting = replace(hosting, catch_up=catch_up, make_words=lambda _front_end, status: _RelayedWords(status, relay))
-    worker = assemble_proxy(
-        _as_worker(config),
-        reactor,
-        route=Route(feed.connect),
-        hosting=hosting,
-        is_worker=True,
-        shows_members=not config.is_proxy,
+    hosting = replace(hosting, make_words=lambda _state, _availability, _feed, status: _RelayedWords(status, relay))
+    route, shows_members = Route(feed.connect), not config.is_proxy
+    return assemble_proxy(
+        _as_worker(config), reactor, route=route, hosting=hosting, parent=feed, shows_members=shows_members
     )
-    return worker
 
 
 def _as_worker(config: Config) -> Config:

@@ -22,8 +22,9 @@ from twisted.python.failure import Failure
 from znoded.access import kerberos
 from znoded.config import Config
 from znoded.daemon.cells import assemble_cells
-from znoded.daemon.front_end import FrontEnd, Hosting, stop_all
+from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy
+from znoded.daemon.server import Hosting
 from znoded.daemon.worker import assemble_worker
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
@@ -91,7 +92,7 @@ class _Process:
         self._front_ends: list[FrontEnd[Upstream]] = []
         self._router: Router | None = None
         self._sasl_users: dict[str, str] = {}
-        self._asked: dict[int, Callable[[bytes], None]] = {}
+        self._relayed: dict[int, Callable[[bytes], None]] = {}
         self._word_numbers = itertools.count()
         self._starting: list[Deferred[None]] = []
         self._draining: Deferred[Any] | None = None
@@ -118,7 +119,7 @@ class _Process:
                     worker.words.render(word)
                 self._channel.send(SurveyAnswer(cell, number, worker.clients.report(words)))
             case WordAnswer(number, text):
-                self._asked.pop(number)(text)
+                self._relayed.pop(number)(text)
 
     # ---- the start
 
@@ -135,8 +136,8 @@ class _Process:
             self._router.start()
         else:
             self._make_worker(config, hosting)
-        for worker in self._front_ends:
-            starting = worker.start().addCallback(self._started, worker)
+        for worker in self._workers:
+            starting = worker.start().addCallback(self._started, worker.front_end)
             self._starting.append(starting.addErrback(self._failed))
         self._mailbox.start_reading(self._reactor, self._ports.take)
         beating = LoopingCall(self._beat)
@@ -171,7 +172,7 @@ class _Process:
 
     def _relay(self, cell: int, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         number = next(self._word_numbers)
-        self._asked[number] = then
+        self._relayed[number] = then
         self._channel.send(Word(cell, number, word, argument[:TRACE_MASK_BYTES]))
 
     # ---- the stop

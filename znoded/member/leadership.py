@@ -5,18 +5,15 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Sequence
 
-from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.member.membership import roster_command
 from znoded.net.reactor.interface import wall_ms
-from znoded.server.sessions.live import SessionTracker
-from znoded.server.state import tree_options
+from znoded.server.state import ServerState, tree_options
 from znoded.tree.commands import SESSION_SLICE, TIME_BYTES, with_time
 from znoded.tree.migration.begin import is_unborn
 from znoded.tree.migration.commands import begin
 from znoded.tree.migration.state import Phase
 from znoded.tree.proposals import new_term
-from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
 
 SECRET_BYTES = 32
@@ -30,11 +27,8 @@ class Leadership:
 
     def __init__(
         self,
-        config: Config,
-        tree: Tree,
-        sessions: SessionTracker,
+        state: ServerState,
         replica: Replica,
-        monotonic_ms: Callable[[], int],
         on_lead: Callable[[], None],
         on_new_leader: Callable[[int], None],
         on_reached: Callable[[], None],
@@ -43,20 +37,18 @@ class Leadership:
 
         `on_reached()` follows that, and each reconnect to the leader.
         """
-        self._config = config
-        self._tree = tree
-        self._sessions = sessions
+        self._state = state
+        self._tree = state.tree
         self._replica = replica
-        self._monotonic_ms = monotonic_ms
         self._on_lead = on_lead
         self._on_new_leader = on_new_leader
         self._on_reached = on_reached
 
     def lead(self, term: int) -> list[bytes]:
         self._on_lead()
-        self._sessions.grant_all(self._monotonic_ms())
+        self._state.sessions.grant_all(self._state.monotonic_ms())
         birth = []
-        if self._config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
+        if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
             self._replica.require_level(Level.ONE_ENGINE)
             birth.append(begin(wall_ms(), Phase.FOLLOWING, term))
         if self._replica.standalone:
@@ -64,12 +56,12 @@ class Leadership:
         return [*birth, self.new_term(), roster_command(self._tree, wall_ms())]
 
     def new_term(self) -> bytes:
-        secret, options = secrets.token_bytes(SECRET_BYTES), tree_options(self._config)
+        secret, options = secrets.token_bytes(SECRET_BYTES), tree_options(self._state.config)
         return new_term(wall_ms(), self._replica.term, secret, options, self._replica.required_level)
 
     def leader_changed(self, leader: int, term: int) -> None:
         if self._replica.has_leader and not self._replica.standalone:  # the leader's number may be 0
-            self._on_new_leader(self._monotonic_ms())
+            self._on_new_leader(self._state.monotonic_ms())
             self._on_reached()
 
     def leader_reached(self) -> None:

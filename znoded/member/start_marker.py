@@ -8,6 +8,7 @@ the member.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
 from twisted.internet.task import LoopingCall
@@ -20,6 +21,31 @@ from znoded.zab_raft.storage.files import Files
 CHECK_S = 0.2
 #: So long a member looks for its cluster before it takes it to be absent.
 SEARCH_S = 3.0
+PEER_WAIT_CHECK_S = 0.1
+
+
+class PeerWait:
+    """Calls `on_waiting` once a new member lacks only its peers, which may be started only after it, or never."""
+
+    def __init__(self, replica: Replica, reactor: Reactor, on_waiting: Callable[[], None]) -> None:
+        self._replica = replica
+        self._on_waiting = on_waiting
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._timer.start(PEER_WAIT_CHECK_S, now=False)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+
+    def _check(self) -> None:
+        if self._replica.has_entered:
+            self.stop()
+        elif self._replica.waits_for_peers:
+            self.stop()
+            self._on_waiting()
 
 
 class StartMarker:

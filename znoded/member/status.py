@@ -16,6 +16,7 @@ from znoded.metrics.metric import Metric
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.metrics import sync_metrics
+from znoded.server.hooks import TreeObserver
 from znoded.status.server_view import AvailabilityView, Ensemble, ListenersView, Peer, StateView
 from znoded.tree import reconfig
 from znoded.zab_raft.replica.replica import Replica
@@ -26,7 +27,7 @@ BLOCK_BYTES = 512
 NO_PROPOSAL = (-1, -1, -1)
 
 
-class ReplicaStatus:
+class ReplicaStatus(TreeObserver):
     """The `BackendView` of a member."""
 
     is_proxy = False
@@ -89,8 +90,7 @@ class ReplicaStatus:
         self._leads_since_ms = self._state.monotonic_ms()
         self._proposal_sizes = NO_PROPOSAL
 
-    def applied(self, commands: list[bytes]) -> None:
-        """A batch was applied."""
+    def after_replies(self, commands: list[bytes]) -> None:
         if self.proposal_sizes is not None:
             _, least, most = self._proposal_sizes
             sizes = set(map(len, commands))

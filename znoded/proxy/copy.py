@@ -6,10 +6,9 @@ Its state digest is the same number that a member gets from its checkpoint.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from itertools import islice
-from typing import Any
+from typing import Any, Protocol
 
 from twisted.logger import Logger
 
@@ -19,8 +18,7 @@ from znoded.net.rate_limited_log import printable
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Batch
 from znoded.proxy.feed.feed import Feed
-from znoded.proxy.feed.wire import UNKNOWN, Position, ProxyStatus
-from znoded.server.state import ServerState
+from znoded.proxy.feed.wire import UNKNOWN, Position
 from znoded.tree import tables
 from znoded.tree.differences import State, differences
 from znoded.tree.history.segment import LOOSE_TABLES
@@ -61,7 +59,7 @@ class CopyDigest:
 
 
 #: The commands that may collect while a snapshot comes in.
-HELD_BYTES_LIMIT = 1 << 30
+MAX_HELD_BYTES = 1 << 30
 #: The digest follows the tree when so many znodes have changed, so that no turn of the reactor has many to checksum.
 FOLLOWED_ZNODES = 2_000
 #: A proxy has no disk: the evidence of a divergence is this many lines in its log.
@@ -70,26 +68,29 @@ DIFFERENCES_LOGGED = 20
 log = Logger()
 
 
-@dataclass(frozen=True)
-class Front:
-    """What the back end of a proxy uses of its front end, which is made after it."""
-
-    state: ServerState
-    feed: Callable[[], Feed]
-    has_storm: Callable[[], bool]
-    apply_batch: Callable[[int, list[bytes]], None]
-    load: Callable[[ReadTable], None]
-    leader_reached: Callable[[], None]
-    #: The copy differed from the cluster's state at this log index.
-    diverged: Callable[[int], None]
-    #: Puts the settings of an upstream in force. Raises ConfigError.
-    inherit: Callable[[Mapping[str, Any]], None]
-    #: Of this proxy, and of those below it.
-    statuses: Callable[[], list[ProxyStatus]]
+class CopyListener(Protocol):
+    """The front end that serves the copy."""
 
     @property
-    def tree(self) -> Tree:
-        return self.state.tree
+    def feed(self) -> Feed: ...
+
+    def apply_batch(self, first_index: int, commands: list[bytes]) -> None: ...
+
+    def load(self, read_table: ReadTable) -> None: ...
+
+    def diverged(self, index: int) -> None:
+        """The copy differed from the cluster's state at this log index."""
+
+
+class StoredHistory:
+    """The tables of the history, which a member has in its checkpoint."""
+
+    def __init__(self) -> None:
+        self.tables: dict[bytes, dict[bytes, bytes]] = {table: {} for table in LOOSE_TABLES}
+
+    def read(self, table: bytes, key: bytes, part: slice) -> bytes | None:
+        value = self.tables[table].get(key)
+        return None if value is None else value[part]
 
 
 class _Arriving:
@@ -105,8 +106,9 @@ class _Arriving:
 class Copy:
     """`cluster` is the id of the cluster that it is a copy of; empty before the first snapshot."""
 
-    def __init__(self, front: Front) -> None:
-        self._front = front
+    def __init__(self, tree: Tree, history: StoredHistory) -> None:
+        self._tree = tree
+        self._history = history
         self.cluster = ""
         #: It was found to differ from the cluster's state, and needs a snapshot.
         self.has_diverged = False
@@ -116,12 +118,14 @@ class Copy:
         self._checksum = UNKNOWN
         self._last_command: bytes | None = None
         self._arriving: _Arriving | None = None
-        self._history: dict[bytes, dict[bytes, bytes]] = {table: {} for table in LOOSE_TABLES}
+
+    def start(self, listener: CopyListener) -> None:
+        self._listener = listener
 
     @property
     def position(self) -> Position:
         checksum = self._checksum if self._last_command is None else crc32c(self._last_command)
-        return Position(wire.index_of(self._front.tree), checksum)
+        return Position(wire.index_of(self._tree), checksum)
 
     @property
     def awaits_snapshot(self) -> bool:
@@ -133,23 +137,23 @@ class Copy:
             raise JuteError("a batch without commands")
         if (arriving := self._arriving) is None:
             self._last_command = commands[-1]
-            self._front.apply_batch(first_index, commands)
-            if len(self._front.tree.dirty.nodes) > FOLLOWED_ZNODES:
-                self._digest.follow(self._front.tree)
+            self._listener.apply_batch(first_index, commands)
+            if len(self._tree.dirty.nodes) > FOLLOWED_ZNODES:
+                self._digest.follow(self._tree)
             return
         arriving.later.append((first_index, commands))
         arriving.later_bytes += sum(map(len, commands))
-        if arriving.later_bytes > HELD_BYTES_LIMIT:
-            raise JuteError(f"more than {HELD_BYTES_LIMIT} bytes were written while the snapshot came in")
+        if arriving.later_bytes > MAX_HELD_BYTES:
+            raise JuteError(f"more than {MAX_HELD_BYTES} bytes were written while the snapshot came in")
 
     def compute_digest(self, index: int) -> None:
         """The upstream says that the copy is at this log index. The proxies below are there too."""
-        self.latest_digest = index, self._digest.value(self._front.tree)
-        self._front.feed().digest_begun(index)
+        self.latest_digest = index, self._digest.value(self._tree)
+        self._listener.feed.digest_begun(index)
 
     def compare_digest(self, index: int, value: int) -> None:
         """The cluster has this digest. Raises JuteError if the copy has another."""
-        self._front.feed().digest_settled(index, value)
+        self._listener.feed.digest_settled(index, value)
         own_index, own = self.latest_digest
         if own_index == index and own != value:
             self.condemn(index, f"its digest at log index {index} is {own:016x}, and the cluster has {value:016x}")
@@ -158,7 +162,7 @@ class Copy:
         """Serve nothing more of this copy. Raises JuteError, which closes the link."""
         self.has_diverged = True
         log.error("the copy of the tree has diverged: {finding}; a snapshot replaces it", finding=finding)
-        self._front.diverged(index)
+        self._listener.diverged(index)
         raise JuteError("its tree differs from the copy of this proxy, which will load a snapshot")
 
     def begin_snapshot(self, cluster: str, checksum: int) -> None:
@@ -186,36 +190,32 @@ class Copy:
         arriving, self._arriving = self._arriving, None
         assert arriving is not None
         tables: Any = arriving.tables
-        self._history = {table: tables[table] for table in LOOSE_TABLES}
+        self._history.tables = {table: tables[table] for table in LOOSE_TABLES}
         self.cluster, self._checksum, self._last_command = arriving.cluster, arriving.checksum, None
-        tree = self._front.tree
+        tree = self._tree
         self._digest.follow(tree)
         diverged = State(tree.zxid, {**self._digest.tables, NODES: tree.nodes}) if self.has_diverged else None
         self.has_diverged, self.latest_digest, self._digest = False, (0, 0), arriving.digest
         try:
-            self._front.load(lambda table: tables.pop(table, {}).items())
+            self._listener.load(lambda table: tables.pop(table, {}).items())
         except JuteError as error:  # not just a bad frame: the old state is gone
             raise RuntimeError(f"the snapshot of the upstream is invalid: {error}") from error
         if diverged:
             _log_differences(diverged, State(tree.zxid, self._digest.tables))
-        self._front.feed().backlog.reset(self.position)
+        self._listener.feed.backlog.reset(self.position)
         for first_index, commands in arriving.later:
             self.committed(first_index, commands)
 
     def store_history(self) -> None:
         """What a member's checkpoint does for the history; to be called regularly, or the changes pile up."""
-        self._digest.follow(self._front.tree)
-        taken = self._front.tree.take_history()
-        for table, stored in self._history.items():
+        self._digest.follow(self._tree)
+        taken = self._tree.take_history()
+        for table, stored in self._history.tables.items():
             for key, value in taken[table].items():
                 if value is None:
                     stored.pop(key, None)
                 else:
                     stored[key] = value
-
-    def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
-        value = self._history[table].get(key)
-        return None if value is None else value[part]
 
 
 def _log_differences(diverged: State, loaded: State) -> None:

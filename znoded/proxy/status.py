@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
+from znoded import __version__
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info, zookeeper_only
 from znoded.proxy.feed.cluster_proxies import listed_proxies
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.metrics import sync_metrics
-from znoded.proxy.feed.wire import index_of
+from znoded.proxy.feed.wire import ProxyStatus, index_of
+from znoded.proxy.health import ProxyHealth
+from znoded.proxy.identity import ProxyIdentity
 from znoded.proxy.upstream import Upstream
 from znoded.server.metrics import digest_metrics
-from znoded.status.clients import Clients
-from znoded.status.server_view import StateView
+from znoded.server.state import ServerState
 
 
 class UpstreamStatus:
@@ -29,19 +31,17 @@ class UpstreamStatus:
     def __init__(
         self,
         upstream: Upstream,
-        state: StateView,
-        clients: Clients,
+        state: ServerState,
         feed: Feed,
-        name: Callable[[], str],
-        fault: Callable[[], str],
+        identity: ProxyIdentity,
+        health: ProxyHealth,
         cells: Callable[[], Mapping[str, UpstreamStatus]],
     ) -> None:
         self._upstream = upstream
         self._state = state
-        self._clients = clients
         self._feed = feed
-        self._name = name
-        self._fault = fault
+        self._identity = identity
+        self._health = health
         self._cells = cells
 
     @property
@@ -65,9 +65,16 @@ class UpstreamStatus:
         """Those below this process."""
         return listed_proxies(self._feed.proxies(), None)
 
+    def statuses(self, laxer: str) -> list[ProxyStatus]:
+        """What it reports to its upstream: its own status, and those of the proxies below it."""
+        name, address, connections = self._identity.name, self._identity.address, len(self._state.clients.connections())
+        lag_ms, warning = self._upstream.lag_ms, self._upstream.addresses.warning
+        own = ProxyStatus(name, address, __version__, connections, lag_ms, "", laxer, warning)
+        return [own, *(each._replace(via=each.via or name) for each in self._feed.proxies())]
+
     def metrics(self) -> Iterator[Metric]:
         upstream = self._upstream
-        yield info("proxy_name", self._name())
+        yield info("proxy_name", self._identity.name)
         yield info("proxy_upstream", upstream.address)
         is_connected = int(upstream.reaches_leader)
         yield gauge("proxy_upstream_connected", is_connected, "", "1 while an upstream confirms reads", PARENT)
@@ -91,13 +98,13 @@ class UpstreamStatus:
         upstream, cells = self._upstream, self.cells()
         return {
             "proxy": {
-                "name": self._name(),
+                "name": self._identity.name,
                 "upstream": upstream.address,
                 "upstreams": upstream.addresses.all,
                 "warning": upstream.addresses.warning,
                 "lag_ms": upstream.lag_ms,
                 "changes": upstream.changes,
-                "fault": self._fault(),
+                "fault": self._health.fault,
                 **({"cell": self._state.cell_name, "cells": cells} if cells else {}),
             }
         }
@@ -111,10 +118,10 @@ class UpstreamStatus:
         upstream, tree = self._upstream, self._state.tree
         return {
             "cluster": upstream.cluster_id,
-            "fault": self._fault(),
+            "fault": self._health.fault,
             "upstream": upstream.address,
             "lag_ms": upstream.lag_ms,
             "tenants": len(tree.tenants.by_name) if tree.tenants else 0,
             "znodes": len(tree.nodes),
-            "connections": len(self._clients.connections()),
+            "connections": len(self._state.clients.connections()),
         }

@@ -7,8 +7,9 @@ new one continues the stream where it stopped and gets all open proposals and re
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
@@ -18,14 +19,15 @@ from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.metrics.histogram import Histogram
 from znoded.net.reactor.interface import Reactor, call_soon_of
-from znoded.proxy.copy import Copy, Front
+from znoded.proxy.copy import Copy, CopyListener, StoredHistory
 from znoded.proxy.feed import wire
-from znoded.proxy.feed.wire import Kind, Welcome
+from znoded.proxy.feed.wire import Kind, ProxyStatus, Welcome
 from znoded.proxy.link import Link, Route
 from znoded.proxy.proposals import Proposals
 from znoded.proxy.reads import Reads, Then
 from znoded.proxy.report_link import ReportLink, either
 from znoded.proxy.search import SPARE_S, Addresses, Search
+from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.zab_raft.replica.waiters import Waiters
 
@@ -40,27 +42,44 @@ SNAPSHOT_ELECTIONS = 5
 #: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
 PATIENCE_ELECTIONS_MOST = 32
 STATUS_S = 1.0
-STOP_PATIENCE_S = 2.0
+STOP_TIMEOUT_S = 2.0
 #: The history and the record of changes are put away when this much was applied, and with each status.
 STORE_BYTES = 4 << 20
 
 
+class UpstreamListener(CopyListener, Protocol):
+    """All that an `Upstream` calls."""
+
+    @property
+    def has_storm(self) -> bool: ...
+
+    def leader_reached(self) -> None: ...
+
+    def inherit(self, settings: Mapping[str, Any]) -> None:
+        """Put the settings of an upstream in force. Raises ConfigError."""
+
+    def statuses(self) -> list[ProxyStatus]:
+        """The status of this proxy, and of those below it."""
+
+    def failed(self, error: BaseException) -> None:
+        """The copy cannot be trusted any more, and must not be served."""
+
+
 class Upstream:
-    """A `Backend`. `on_fatal(error)` is called when the copy cannot be trusted any more: the process has to exit."""
+    """The `Backend` of a proxy. `history` is what the tree of `state` reads."""
 
     standalone = False
     leads = False
 
     def __init__(
         self,
-        config: Config,
+        state: ServerState,
+        history: StoredHistory,
         reactor: Reactor,
-        front: Front,
-        on_fatal: Callable[[BaseException], None],
         route: Route,
         shuffle: Callable[[list[str]], None] = random.shuffle,
     ) -> None:
-        self.addresses = Addresses(config.proxy.upstream)
+        self.addresses = Addresses(state.config.proxy.upstream)
         self.writable = False
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
@@ -69,15 +88,13 @@ class Upstream:
         self.outages = Histogram()
         self._reactor = reactor
         self._call_soon = call_soon_of(reactor)
-        self._front = front
-        self._on_fatal = on_fatal
+        self._state = state
         self._shuffle = shuffle
         self._search = Search(reactor, route, self._shuffled_addresses(), self._choose, self._lost)
-        self._copy = Copy(front)
-        self.read_stored = self._copy.read_stored
+        self._copy = Copy(state.tree, history)
         self._proposals = Proposals()
         self._reads = Reads(reactor.seconds())
-        self._reports = ReportLink(reactor, route, front.leader_reached)
+        self._reports = ReportLink(reactor, route, self._leader_reached)
         self._waiters = Waiters(reactor)
         self._link: Link | None = None
         self._is_started = False  # the link has caught up, and takes frames
@@ -97,7 +114,7 @@ class Upstream:
     @property
     def config(self) -> Config:
         """With the inherited settings."""
-        return self._front.state.config
+        return self._state.config
 
     @property
     def cluster_id(self) -> str:
@@ -105,7 +122,7 @@ class Upstream:
 
     @property
     def term(self) -> int:
-        return self._front.tree.term
+        return self._state.tree.term
 
     @property
     def address(self) -> str:
@@ -174,13 +191,15 @@ class Upstream:
 
     # ---- life
 
-    def start(self) -> Deferred[None]:
+    def start(self, listener: UpstreamListener) -> Deferred[None]:
         """Fires when the copy is current for the first time, however long that takes; it can be cancelled."""
+        self._listener = listener
+        self._copy.start(listener)
         self._tick()
         return self._waiters.until(lambda: self._was_current, None)
 
     def drained(self) -> Deferred[None]:
-        return self._waiters.until(lambda: not self.outstanding, STOP_PATIENCE_S)
+        return self._waiters.until(lambda: not self.outstanding, STOP_TIMEOUT_S)
 
     def stop(self) -> Deferred[None]:
         self.writable, self._is_closed = False, True
@@ -207,7 +226,7 @@ class Upstream:
 
     def propose_attach(self, command: bytes) -> bool:
         """On a full disk a standalone server may have room for it. A member of a cluster sends the client elsewhere."""
-        return (self.writable or not self._front.tree.roster) and self._propose(Kind.ATTACH, [command])
+        return (self.writable or not self._state.tree.roster) and self._propose(Kind.ATTACH, [command])
 
     def propose_change(self, command: bytes) -> bool:
         return self.writable and self._propose(Kind.CHANGE, [command])
@@ -303,7 +322,9 @@ class Upstream:
         tick_s = self._probe_s / 2
         self._timer = self._reactor.callLater(tick_s, self._tick)
         was_busy = now_s - self._ticked_s > 2 * self._probe_s  # answers may wait unread
-        was_busy |= self._front.has_storm() and now_s - self._committed_s < self._election_s  # or behind these commands
+        was_busy |= (
+            self._listener.has_storm and now_s - self._committed_s < self._election_s
+        )  # or behind these commands
         self._ticked_s = now_s
         if now_s - reads.asked_s >= self._probe_s * 0.9:
             self._probe()
@@ -326,12 +347,12 @@ class Upstream:
                 self._vain_changes = 0
         if now_s - self._status_s >= STATUS_S:
             self._status_s = now_s
-            self._send(wire.encode_statuses(self._front.statuses()))
+            self._send(wire.encode_statuses(self._listener.statuses()))
             self._copy.store_history()
 
     def _follow_membership(self) -> None:
         """A worker has only its parent."""
-        if not self._front.state.is_worker and self.addresses.learn(self._front.tree.roster):
+        if not self._state.is_worker and self.addresses.learn(self._state.tree.roster):
             self._search.look_at(self._shuffled_addresses())
             if warning := self.addresses.warning:
                 log.warn("this proxy may lose its cluster: {warning}", warning=warning)
@@ -362,7 +383,7 @@ class Upstream:
         if self._link is None:
             return True
         # In a reconnect storm every upstream is slow, and a change would interrupt the reports of resumed sessions.
-        is_slow = self._reads.took_s > self._election_s and not self._front.has_storm()
+        is_slow = self._reads.took_s > self._election_s and not self._listener.has_storm
         is_poor = self._is_late or is_slow or not (self.writable or self._is_closed)
         return is_poor and self._reactor.seconds() > self._settled_s
 
@@ -416,7 +437,7 @@ class Upstream:
 
     def _subscribe(self, link: Link, welcome: Welcome) -> None:
         try:
-            self._front.inherit(welcome.settings)
+            self._listener.inherit(welcome.settings)
         except ConfigError as error:
             self._search.reject(link, " ".join(str(error).split()))
             return
@@ -462,7 +483,7 @@ class Upstream:
         except Exception as error:  # as at a member: whatever went wrong in the tree, it must not be served
             self._is_closed = True
             self._close()
-            self._on_fatal(error)
+            self._listener.failed(error)
         if not was_started:
             self._give_time()
 
@@ -474,9 +495,9 @@ class Upstream:
         elif kind == Kind.ASSIGNED:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:
-            self._front.feed().usage_from_above(0, wire.rest(reader))
+            self._listener.feed.usage_from_above(0, wire.rest(reader))
         elif kind == Kind.SURVEY:
-            self._front.feed().survey.received(self.neighbour(), wire.rest(reader))
+            self._listener.feed.survey.received(self.neighbour(), wire.rest(reader))
         elif kind == Kind.DIGEST_REQUEST:
             self._copy.compute_digest(reader.long())
         elif kind == Kind.DIGEST:
@@ -499,7 +520,7 @@ class Upstream:
         self._proposals.applied(commands)
         if self._proposals.has_more:
             self._wake()
-        if self._front.tree.dirty_bytes > STORE_BYTES:
+        if self._state.tree.dirty_bytes > STORE_BYTES:
             self._copy.store_history()
         if self._is_closed:
             self._waiters.poke()
@@ -515,16 +536,19 @@ class Upstream:
         self._reports.stream_started(link)
         self._proposals.give_again()
         self._probe()
-        self._send(wire.encode_statuses(self._front.statuses()))
+        self._send(wire.encode_statuses(self._listener.statuses()))
+
+    def _leader_reached(self) -> None:
+        self._listener.leader_reached()
 
     def _ask_again(self) -> None:
         self._reads.withdraw()
         if not self._is_late:
-            self._front.leader_reached()
+            self._leader_reached()
         self._probe()
 
     def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
-        if summary != wire.summary(self._front.tree):
+        if summary != wire.summary(self._state.tree):
             self._copy.condemn(self._copy.position.log_index, "its zxid or counts differ from those of its upstream")
         if number == wire.NO_READ:
             self._frame_advanced(link)
@@ -537,7 +561,7 @@ class Upstream:
             self._is_late, self._was_current = False, True
             self.outages.observe(self._reactor.seconds() - self._late_since_s)
             log.info("following upstream {address} from zxid {zxid:#x}", address=link.address, zxid=summary[0])
-            self._front.leader_reached()
+            self._leader_reached()
             self._wake()
             self._waiters.poke()
         for then in waiting:

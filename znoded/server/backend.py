@@ -1,15 +1,39 @@
-"""What the protocol front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
+"""What a front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
 
-In the other direction, a back end hands committed commands to `FrontEnd.apply_batch`, and a snapshot to
-`FrontEnd.load`.
+The back end is built first. The listener that it gets at its start passes committed commands to
+`FrontEnd.apply_batch`, and snapshots to `FrontEnd.load`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from dataclasses import dataclass
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
+
+from znoded.status.cluster_survey import Neighbour
+
+#: Proposes a new session with an attach and a timeout in ms. False, and nothing done, if the log takes none or
+#: `limits.sessions` is reached. The third argument gets the id before the command is applied. At a proxy that is later,
+#: and again after a change of its upstream: the last id counts, and 0 says that the session was refused after all.
+OpenSession = Callable[[int, int, Callable[[int], None]], bool]
+
+
+@dataclass(frozen=True)
+class Uplink:
+    """The calls to the cluster that a member and a proxy make in different ways, beside those of `Backend`."""
+
+    open_session: OpenSession
+    #: Calls its argument with True when the leader, with a quorum, has all reports sent so far; False without a leader.
+    confirm_reports: Callable[[Callable[[bool], None]], None]
+    #: For surveys: this process' name, and the other members or the upstream.
+    name: Callable[[], str]
+    neighbours: Callable[[], list[Neighbour]]
+    #: At a member: whether its log has entries that are not applied yet.
+    has_unapplied: Callable[[], bool] = lambda: False
+    #: At a member: what to add to a timeout that waits for a commit.
+    disk_slack_ms: Callable[[], int] = lambda: 0
 
 
 class Backend(Protocol):
@@ -48,6 +72,9 @@ class Backend(Protocol):
     def outstanding_bytes(self) -> int:
         """Their size."""
 
+    def start(self, listener: Any, /) -> Deferred[None]:
+        """Fires when clients may be let in. `listener` is a replica's `Application`, or an `UpstreamListener`."""
+
     def stop(self) -> Deferred[None]:
         """Take no more commands, finish those taken if possible, and close."""
 
@@ -80,6 +107,3 @@ class Backend(Protocol):
 
     def tell_members(self, payload: bytes) -> None:
         """Send all other members, or a proxy's upstream, a report of the tenants' usage here. It may be lost."""
-
-    def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
-        """A part of a stored value, for the history; None if it is not there or cannot be read now."""

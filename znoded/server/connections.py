@@ -8,13 +8,11 @@ from znoded.config import Config, Limits
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection, Received
 from znoded.server.delivery.delivery import Delivery
-from znoded.server.delivery.flusher import Flusher
 from znoded.server.handshake import Handshake
 from znoded.server.limiter import Limiter
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.state import ServerState
-from znoded.server.unread_output import UnreadOutput
 
 
 class Connections:
@@ -22,11 +20,10 @@ class Connections:
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
         limiter: Limiter,
-        flusher: Flusher,
-        unread: UnreadOutput,
         expiry_log: ExpiryLog,
         handshake: Handshake,
         pipeline: Pipeline,
@@ -42,8 +39,8 @@ class Connections:
         self._delivery = delivery
         self.stats = state.stats
         self.admission = state.admission
-        self.flusher = flusher
-        self.unread = unread
+        self.flusher = pipeline.flusher
+        self.unread = pipeline.unread
         self.pipeline = pipeline
         self.serve_read = serve_read
         self.serve_polled = serve_polled

@@ -9,7 +9,6 @@ import hmac
 import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -19,17 +18,16 @@ from znoded.net.proxy_header import may_be_header
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.server.availability import Availability
-from znoded.server.backend import Backend
+from znoded.server.backend import Backend, OpenSession
 from znoded.server.cluster_probe import answer_to
 from znoded.server.connection import NEW, OPEN, OPENING, ClientConnection
-from znoded.server.delivery.flusher import Flusher
+from znoded.server.hooks import Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import connect_frame
-from znoded.server.requests.read_gate import ReadGate
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.live import LiveSession
-from znoded.server.sessions.new_sessions import NewSessions, OpenSession
+from znoded.server.sessions.new_sessions import NewSessions
 from znoded.server.sessions.resumes import Resumes
 from znoded.server.state import ServerState
 from znoded.status.four_letter_words import Words
@@ -67,72 +65,50 @@ def _why_no_connect_request(word: bytes, length: int) -> str:
     """`word` is the first four bytes of a connection, and `length` the same as a number."""
     if may_be_header(word):
         return "sent a PROXY header, but its address is not in client.proxy_protocol_from"
-    most = CONNECT_REQUEST_BYTES_MOST
-    return f"sent a first frame of {length} bytes, but a connect request has {CONNECT_REQUEST_BYTES} to {most}"
-
-
-class Router(Protocol):
-    """Chooses the cell of each connection, at a proxy with several."""
-
-    def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
-        """Whether another cell has taken a new connection, with its first bytes."""
-
-    def admits(self, connection: ClientConnection) -> bool:
-        """Whether its cell is still the right one. If not, it was closed."""
+    sizes = f"{CONNECT_REQUEST_BYTES} to {CONNECT_REQUEST_BYTES_MOST}"
+    return f"sent a first frame of {length} bytes, but a connect request has {sizes}"
 
 
 class Handshake:
-    """Opens and resumes sessions for one member, and answers four-letter words."""
+    """Opens and resumes the sessions of one front end, and answers four-letter words."""
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
-        limiter: Limiter,
         backend: Backend,
-        flusher: Flusher,
-        leases: Leases,
-        gate: ReadGate | None,
-        expiry_log: ExpiryLog,
         reactor: Reactor,
-        resumes: Resumes,
+        limiter: Limiter,
+        leases: Leases,
+        expiry_log: ExpiryLog,
         open_session: OpenSession,
-        confirm_upstream: Callable[[Callable[[bool], None]], None],
-        words: Callable[[], Words],
-        number: int,
-        mark: int,
-        router: Router | None,
+        words: Words,
+        hooks: Hooks,
+        owner: tuple[int, int],
     ) -> None:
-        """`confirm_upstream` is as `ReadGate.confirm`, for what ZooKeeper has committed in a live migration."""
+        """`owner` is the number and the mark in each attach of this process. A worker has its parent's number."""
         self._state = state
         self._availability = availability
-        self._limiter = limiter
         self._backend = backend
-        self._flusher = flusher
+        self._limiter = limiter
         self._leases = leases
-        self._gate = gate
         self._expiry_log = expiry_log
-        self._resumes = resumes
         self._open_session = open_session
-        self._confirm_upstream = confirm_upstream
         self._words = words
-        self._scheduler = scheduler_of(reactor)
-        self.new_sessions = NewSessions(state, availability, limiter, reactor, self._open)
-        #: Whose connections they are, in each attach. A worker uses the number of its parent.
-        self._number, self._mark = number, mark
+        self._router, self._migration = hooks.router, hooks.migration
+        self._number, self._mark = owner
         self._first_attach = self._next_attach(0)
-        #: Connections that wait for a session, by its id and their attach: its command is on its way through the log.
-        self._opening: dict[tuple[int, int], ClientConnection] = {}
-        self._router = router
+        self._confirm_reads = None if backend.standalone else backend.confirm_reads
+        self._opening = state.opening
+        self._scheduler = scheduler_of(reactor)
+        self.resumes = Resumes(state, availability, leases, reactor)
+        self.new_sessions = NewSessions(state, availability, limiter, reactor, self._open)
         self.request_count = 0
         self.zxid_ahead_count = 0
         self.revalidate_count = 0  # those that asked for a session they had
         #: At the leader: sessions that a client of another member or of a proxy asked to resume.
         self.remote_resume_count = 0
-
-    def forget_all(self) -> None:
-        """What would answer those that wait may have been applied unseen; they are closed."""
-        self._opening.clear()
 
     def consume(self, connection: ClientConnection, data: bytes) -> bytes:
         """Take the first frame from `data`, and return the rest; or have it kept, until the frame is whole."""
@@ -142,7 +118,7 @@ class Handshake:
             connection.keep(data, 4)
             return b""
         word = data[:4]
-        if self._words().is_word(word):
+        if self._words.is_word(word):
             self._received(connection)
             connection.is_reading = False  # nothing more is, and `stat` and `cons` show it
             connection.state = OPENING
@@ -181,7 +157,7 @@ class Handshake:
 
     def _ask_word(self, connection: ClientConnection, data: bytes) -> None:
         if not connection.has_ended:
-            self._words().ask(data[:4], data[4:], partial(self._answer_word, connection))
+            self._words.ask(data[:4], data[4:], partial(self._answer_word, connection))
 
     def _answer_word(self, connection: ClientConnection, answer: bytes) -> None:
         if not connection.has_ended:
@@ -210,17 +186,17 @@ class Handshake:
             connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
             return
         if live is not None:
-            self._resumes.heard(connection, live)  # or its expiry could overtake the attach
+            self.resumes.heard(connection, live)  # or its expiry could overtake the attach
         if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:
             connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
             return
         is_behind = request.last_zxid_seen > state.zxid
         may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in state.tree.sessions)
-        confirm = self._confirm_upstream if availability.follows else self._gate.confirm if self._gate else None
+        confirm = self._migration.confirm if availability.follows else self._confirm_reads
         if may_be_behind and confirm is not None and not is_confirmed and not is_read_only:
             self._count_as_heard(request)
             connection.state = OPENING
-            self._resumes.confirm(confirm, partial(self._confirmed, connection, request))
+            self.resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
         connection.read_only_byte = request.read_only is not None
         is_current = (is_confirmed or confirm is None) and not is_read_only
@@ -273,7 +249,7 @@ class Handshake:
 
     def forget(self, connection: ClientConnection) -> None:
         """The connection has its session, or is closed."""
-        self._resumes.forget(connection)
+        self.resumes.forget(connection)
         self.new_sessions.forget(connection)
 
     def _confirmed(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool) -> None:
@@ -345,14 +321,14 @@ class Handshake:
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
         """A connection, here or at another member, took a session over, or may not."""
         state = self._state
-        self._resumes.attached(session_id)
+        self.resumes.attached(session_id)
         self.remote_resume_count += self._backend.leads and self._availability.serving and not self._is_own(attach)
         live = state.sessions.get(session_id)
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)
             if connection is not None and error == ErrorCode.SESSION_EXPIRED:
                 self._turn_away(connection)
-                self._flusher.flush_later(connection)
+                connection.server.flusher.flush_later(connection)
             elif connection is not None:
                 connection.abort()  # another one was later; its client comes back, if it still wants the session
             return
@@ -402,7 +378,7 @@ class Handshake:
         connection.last_zxid = self._state.zxid
         connection.state = OPEN
         self._respond(connection, live.timeout_ms, live.session_id, password)
-        self._flusher.flush_later(connection)
+        connection.server.flusher.flush_later(connection)
 
     def _open_read_only(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
         """Serve a client that asked for it with what is known here. It keeps its session if it has one."""

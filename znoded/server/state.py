@@ -11,8 +11,9 @@ from znoded.config.memory import buffer_bytes
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.admission import Admission, Occupancy
-from znoded.server.connection import ClientConnection
+from znoded.server.connection import NEW, ClientConnection
 from znoded.server.sessions.live import SessionTracker
+from znoded.status.clients import Clients
 from znoded.status.load.observer import Load
 from znoded.status.stats import ServerStats
 from znoded.tree.options import TreeOptions
@@ -42,7 +43,7 @@ def tree_options(config: Config) -> TreeOptions:
 
 
 class ServerState:
-    """Data only: it proposes nothing, runs no timer and calls no other part."""
+    """Shared data. It proposes nothing and runs no timer."""
 
     def __init__(
         self,
@@ -77,6 +78,9 @@ class ServerState:
         self.admission = Admission(config.limits, occupancy)
         self.stats = ServerStats()
         self.load = Load(self.tree, time.monotonic, Random())
+        self.clients = Clients(self.admission, self.stats, self.watches, self.load.namespaces)
+        #: Connections whose session is on its way through the log, by its id and their attach.
+        self.opening: dict[tuple[int, int], ClientConnection] = {}
         self.complaints = ClientLog(self.monotonic_ms)
         #: How many connections the native API may have.
         self.api_connections = config.limits.api_connections
@@ -95,6 +99,24 @@ class ServerState:
     def zxid(self) -> int:
         """The zxid of the last change applied here."""
         return self.tree.zxid
+
+    def track_sessions(self) -> None:
+        """Track the sessions of a recovered tree. No client was heard meanwhile, so each has its full timeout.
+
+        Those that began in the log's tail are tracked already, but may have been taken over since.
+        """
+        now_ms = self.monotonic_ms()
+        for session in self.tree.sessions.values():
+            live = self.sessions.get(session.id)
+            if live is None:
+                live = self.sessions.add(session.id, session.timeout_ms, now_ms, session.attach)
+            live.attach = session.attach
+        self.sessions.grant_all(now_ms)
+
+    def disown_answers(self) -> None:
+        """The tree differs from the cluster's: no client may go on as if what it has read were right."""
+        self.divergences += 1
+        self.admission.abort(lambda connection: connection.state is not NEW)
 
     def next_session_id(self) -> int:
         """A session id never used before: the member's number, 40 bits of the clock, 16 to count (protocol 1.6).

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 from typing import Any
 
@@ -28,10 +28,7 @@ from znoded.watches.table import Watches
 
 
 class Clients:
-    """`sources` have the metrics that each process counts for its own clients. Only these can be declared as `SUM`.
-
-    Workers count with their last `reports`. Their connections and watches are listed only while `lists` is set.
-    """
+    """Workers count with their last `reports`. Their connections and watches are listed only while `lists` is set."""
 
     def __init__(
         self,
@@ -39,13 +36,12 @@ class Clients:
         stats: ServerStats,
         watches: Watches[Any],
         namespaces: Namespaces,
-        sources: Sequence[MetricSource],
     ) -> None:
         self._connections = connections
         self._stats = stats
         self._watches = watches
         self._namespaces = namespaces
-        self._sources = sources
+        self._sources: list[MetricSource] = []
         #: By the number of the worker.
         self.reports: dict[int, Report] = {}
         self.lists: list[Lists] = []
@@ -77,6 +73,10 @@ class Clients:
             connection.stats.reset()
 
     # ---- metrics
+
+    def register(self, *sources: MetricSource) -> None:
+        """Add metrics that each process counts for its own clients. Only these can be declared as `SUM`."""
+        self._sources += sources
 
     def metrics(self) -> Iterator[Metric]:
         """Of all the processes, each as it is declared."""

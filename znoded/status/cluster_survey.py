@@ -1,7 +1,7 @@
 """Asks a question of every process of the cluster that has clients: members, proxies and their workers.
 
 Each front end has one `ClusterSurvey`, as `front_end.survey`. A part registers its topic where every process builds it,
-in `FrontEnd`, and a route's handler, which gets the survey in `front_end_handlers`, asks:
+in `Server`, and a route's handler, which gets the survey in `front_end_handlers`, asks:
 
     survey.on("sessions", lambda question: {"count": len(sessions)})
     for reply in await survey.ask("sessions", {}):

@@ -40,9 +40,9 @@ class ServerStatus:
         self._sources = [descriptor_metrics, clients.metrics, *sources, backend.metrics]
         self._started_ms = state.monotonic_ms()
 
-    def register(self, source: MetricSource) -> None:
+    def register(self, *sources: MetricSource) -> None:
         """Have these metrics in `mntr` and in `/metrics` too."""
-        self._sources.append(source)
+        self._sources += sources
 
     def metrics(self) -> Iterator[Metric]:
         """Only while it is `serving`. What ZooKeeper measures too has its name and unit."""
@@ -80,12 +80,12 @@ class ServerStatus:
     @property
     def client_port(self) -> int:
         """The first port that is listened on without TLS, -1 if there is none."""
-        return _first_port(self._listeners.plain_addresses)
+        return first_port(self._listeners.plain_addresses)
 
     @property
     def secure_client_port(self) -> int:
         """The first port that is listened on with TLS, -1 if there is none."""
-        return _first_port(self._listeners.tls_addresses)
+        return first_port(self._listeners.tls_addresses)
 
     @property
     def uptime_ms(self) -> int:
@@ -110,5 +110,5 @@ def node_count(tree: Tree) -> int:
     return len(tree.nodes) + 1
 
 
-def _first_port(addresses: Iterable[Any]) -> int:
+def first_port(addresses: Iterable[Any]) -> int:
     return next((address.port for address in addresses if isinstance(address, IPv4Address | IPv6Address)), -1)

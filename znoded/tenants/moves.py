@@ -17,8 +17,8 @@ from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.delivery.flusher import Flusher
 from znoded.server.delivery.moved_watches import end_clients
+from znoded.server.hooks import TreeObserver
 from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES
@@ -32,14 +32,13 @@ log = Logger()
 _CREATED = int(EventType.NODE_CREATED)
 
 
-class TenantMoves:
-    """`applied` has to be called right after each command of a move."""
+class TenantMoves(TreeObserver):
+    """Proposes the steps of a move, and acts on each one right after it is applied."""
 
-    def __init__(self, state: ServerState, availability: Availability, backend: Backend, flusher: Flusher) -> None:
+    def __init__(self, state: ServerState, availability: Availability, backend: Backend) -> None:
         self._state = state
         self._availability = availability
         self._backend = backend
-        self._flusher = flusher
         self._waiting: dict[int, Deferred[int]] = {}
 
     def submit(self, op: int, step: Step) -> Deferred[int] | None:
@@ -55,9 +54,11 @@ class TenantMoves:
     def _forget(self, token: int) -> None:
         del self._waiting[token]
 
-    def applied(self, command: bytes, error: int) -> None:
+    def internal_applied(self, op: int, command: bytes, error: int) -> None:
         """Act on a command, and answer whoever submitted it here."""
-        _, _, token, _, op, identities_bytes = HEAD.unpack_from(command)
+        if op not in commands.INTERNAL_OPS:
+            return
+        _, _, token, _, _, identities_bytes = HEAD.unpack_from(command)
         if not error and op != commands.LOAD and self._availability.serving:  # not while the log is replayed
             record = command[HEAD_BYTES + identities_bytes :]
             if op == commands.END_SESSIONS:
@@ -117,7 +118,7 @@ class TenantMoves:
             for watcher in self._state.watches.fire(_CREATED, path):
                 if tree.may_read(path, tree.acls.get(path), watcher.identities):
                     watcher.notify(frame)
-                    self._flusher.flush_later(watcher)
+                    watcher.server.flusher.flush_later(watcher)
 
     def _disconnect(self, session_ids: tuple[int, ...]) -> None:
         """A session without ephemerals holds no lock, so it need not wait for its timeout."""

@@ -19,6 +19,7 @@ from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
 from znoded.tree.acl import READ, Identities
 from znoded.tree.tenants.state import Tenant, Tenants
@@ -53,7 +54,7 @@ class Usage:
 Costs = Counter[tuple[Usage, Bucket]]
 
 
-class Tenancy:
+class Tenancy(TreeObserver):
     """The rates and watch quotas of one member."""
 
     def __init__(
@@ -64,16 +65,16 @@ class Tenancy:
         reactor: Reactor,
         share: Callable[[bytes], None],
         has_proxies: bool,
-        on_refill: Callable[[], bool],
     ) -> None:
-        """`share(report)` sends a report to the other processes. `on_refill()` returns whether requests still wait."""
+        """`share(report)` sends a report to the other processes."""
         self._state = state
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
         self._share = share
         self._has_proxies = has_proxies
-        self._on_refill = on_refill
+        #: Each is called after every refill, until it returns False: none of its requests waits any more.
+        self.waiting: set[Callable[[], bool]] = set()
         self.usage: dict[bytes, Usage] = {}
         #: Those with a bucket that is not full, or with tokens that are not reported yet.
         self.active: set[Usage] = set()
@@ -121,8 +122,11 @@ class Tenancy:
             bucket.take(count)
             self.activate(usage)
 
-    def applied(self) -> None:
-        """After a batch of commands, or a new state: follow the policies, and log what the scanner found."""
+    def state_replaced(self) -> None:
+        self.before_replies()
+
+    def before_replies(self) -> None:
+        """Follow the policies, and log what the scanner found."""
         tenants = self._state.tree.tenants
         if tenants is None:
             return
@@ -202,8 +206,11 @@ class Tenancy:
         if self.active or self._watched:  # first, so that a failure below does not stop the refills
             self._is_ticking = True
             self._reactor.callLater(TICK_S, self._tick)
-        if self._availability.serving and self._on_refill():
-            self._start()
+        for go_on in list(self.waiting) if self._availability.serving else ():
+            if go_on():
+                self._start()
+            else:
+                self.waiting.remove(go_on)
 
     def _report(self, now_ms: int) -> None:
         due = {usage for usage in self.active if _unreported(usage.reads) or _unreported(usage.writes)}

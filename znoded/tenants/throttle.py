@@ -6,7 +6,6 @@ Whatever its connection sends behind it waits too, since a session's requests ke
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from znoded.access.rates import Bucket
@@ -48,17 +47,10 @@ class _Held:
 class Throttle:
     """Holds the connections of one member that are over a rate."""
 
-    def __init__(
-        self,
-        state: ServerState,
-        leases: Leases,
-        tenancy: Tenancy,
-        serve: Callable[[list[tuple[ClientConnection, bytes]]], None],
-    ) -> None:
+    def __init__(self, state: ServerState, leases: Leases, tenancy: Tenancy) -> None:
         self._state = state
         self._leases = leases
         self._tenancy = tenancy
-        self._serve = serve
         self._queues: dict[tuple[Usage, Bucket], deque[_Held]] = {}
         self._kept_alive_ms = 0
 
@@ -135,13 +127,14 @@ class Throttle:
         bucket.throttled += count
         held = _Held(connection, bucket.reserve(count), count, HeldPings(connection))
         self._queues.setdefault((usage, bucket), deque()).append(held)
+        self._tenancy.waiting.add(self._go_on)
         self._tenancy.activate(usage)
         if connection.live is not None:
             self._state.sessions.touch(connection.live, now_ms)
         if connection.is_stalled():
             connection.stop_reading()
 
-    def go_on(self) -> bool:
+    def _go_on(self) -> bool:
         """Serve those whose tokens have come, and the pings of the others. Returns whether any still wait."""
         self._leases.enforce()
         now_ms = self._state.monotonic_ms()
@@ -162,7 +155,7 @@ class Throttle:
                 del self._queues[usage, bucket]
         due = [connection for connection in due if connection.kept and connection.state is OPEN]
         if due:
-            self._serve([(connection, connection.take_kept()) for connection in due])
+            due[0].server.pipeline.serve([(connection, connection.take_kept()) for connection in due])
         for connection in due:
             connection.go_on()
         return bool(self._queues)

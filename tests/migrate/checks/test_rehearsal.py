@@ -170,7 +170,7 @@ def test_a_member_tells_the_other_founders_whether_it_has_migrate():
 
 def test_a_member_with_migrate_serves_nobody_in_an_empty_cluster_that_was_founded_without():
     config = replace(parse({}), migrate=MigrateConfig("zoo.cfg"))
-    member = assemble_member(config, MemoryReactorClock(), HandReplica)
+    member = assemble_member(config, MemoryReactorClock(), HandReplica).server.front_end
     house = World()
     house.tree = member.tree
     house.begin_term(1)

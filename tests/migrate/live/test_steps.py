@@ -15,7 +15,7 @@ from tests.tree.following import EPOCH, OLD
 from znoded.api.errors import ApiError
 from znoded.config import parse
 from znoded.config.schema import MigrateConfig
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 from znoded.jute.ops import Op
 from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError
@@ -210,7 +210,7 @@ def test_a_following_member_does_not_import_zookeepers_directory(tmp_path):
 
 
 def test_the_native_api_reads_and_says_why_it_does_not_write(cell):
-    backend = api_backend(cell.member)
+    backend = api_backend(cell.parts)
     cell.step(backend.fresh())
     with pytest.raises(ApiError) as refused:
         cell.step(backend.write(TxnRequest(0, (), (), ()), ()))

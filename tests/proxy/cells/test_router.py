@@ -15,8 +15,8 @@ from tests.tenants.harness import POLICIES, identity
 from tests.tree import moves
 from znoded.config.proxy_file import parse_proxy
 from znoded.daemon.cells import assemble_cells
-from znoded.daemon.front_end import Hosting
 from znoded.daemon.proxy import assemble_proxy
+from znoded.daemon.server import Hosting
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
@@ -76,8 +76,9 @@ class Front:
             lambda each, hosting: assemble_proxy(each, network.clock, own_keys, route, hosting=hosting),
         )
         self.proxies = {name: proxy.front_end for name, proxy in proxies.items()}
+        self.default = proxies[self.router.default.name].server
         self.router.start()
-        for proxy in self.proxies.values():
+        for proxy in proxies.values():
             proxy.start()
         network.wait(0.2)
 
@@ -85,7 +86,7 @@ class Front:
         return self.net.pipe_of(SimpleNamespace(member=self.proxies[name]))
 
     def connect(self, port, **request):
-        client = Client(Site(self.net, self.proxies[self.router.default.name]), "127.0.0.1")
+        client = Client(Site(self.net, self.default), "127.0.0.1")
         client.transport.getHost = lambda: SimpleNamespace(port=port)
         client.shake(**{"timeout_ms": 30_000, **request})
         self.net.settle()
@@ -214,7 +215,7 @@ def test_the_log_names_the_cell_whose_clients_are_disconnected(network, cells):
 
 
 def test_two_names_for_one_cluster_are_logged_once(network):
-    network.listening["b:1"] = Server(network, "a").site.member
+    network.listening["b:1"] = Server(network, "a").site.parts
     with capturedLogs() as events:
         Front(network)
         network.wait(3)

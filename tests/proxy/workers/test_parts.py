@@ -36,7 +36,7 @@ def test_a_server_without_workers_keeps_no_backlog_and_has_no_pool(tmp_path):
     config, clock = parse({"data_dir": str(tmp_path)}), Clock()
     workers = Workers(config, clock)
     assert workers._pool is None
-    assert not assemble_member(config, clock, hosting=workers.hosting()).feed.is_enabled
+    assert not assemble_member(config, clock, hosting=workers.hosting()).server.feed.is_enabled
 
 
 def pool_of(config, clock):

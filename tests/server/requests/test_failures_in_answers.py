@@ -29,7 +29,7 @@ def test_a_fault_in_somebodys_turn_does_not_stop_the_line() -> None:
     house = House()
     house.member.pipeline._senders[Op.GET_ACL] = fail
     unlucky, other = house.client(), house.client()
-    house.member.queue.scheduler.left_s = 0
+    house.member.pipeline.queue.scheduler.left_s = 0
     unlucky.connection.dataReceived(request(2, Op.GET_ACL, string(b"/")))
     other.connection.dataReceived(ping())
     assert other.connection.is_queued
@@ -46,4 +46,4 @@ def test_a_resumed_connection_is_not_kept_once_it_is_gone() -> None:
         client.resume(owner.session_id, owner.password)
         client.established()
         client.drop()
-    assert not house.member.flusher.to_flush
+    assert not house.member.pipeline.flusher.to_flush

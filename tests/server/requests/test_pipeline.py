@@ -438,9 +438,9 @@ def test_a_slow_client_that_goes_away_leaves_nothing_behind(house: House, client
     client.send(set_data(2, b"/a"), get_data(3, b"/a"))
     client.transport.block()
     house.replica.commit()
-    assert house.member.flusher.lagging
+    assert house.member.pipeline.flusher.lagging
     client.drop()
-    assert not house.member.flusher.lagging
+    assert not house.member.pipeline.flusher.lagging
 
 
 def test_a_client_that_missed_much_is_told_all_of_it(house: House, client: Client) -> None:

@@ -156,7 +156,7 @@ def test_in_a_storm_new_sessions_wait_and_are_opened_slowly_in_order(house):
 
 
 def test_a_crowd_that_came_before_the_storm_fills_only_a_part_of_the_log(house, monkeypatch):
-    monkeypatch.setattr(new_sessions, "PROPOSED_MOST", 10)
+    monkeypatch.setattr(new_sessions, "MAX_PROPOSED", 10)
     sessions = orphans(house, 1)
     crowd = arrive(house, [connect_request()] * 50)
     come_back(house, sessions)
@@ -241,7 +241,7 @@ def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
 
 
 def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, monkeypatch):
-    scheduler = house.member.queue.scheduler
+    scheduler = house.member.pipeline.queue.scheduler
     *restoring, pinging = (house.client() for _ in range(6))
     set_watches = request(-8, Op.SET_WATCHES, i8(house.member.state.zxid), strings(), strings(b"/later"), strings())
     received = [(client.connection, set_watches + ping()) for client in restoring] + [(pinging.connection, ping())]

@@ -30,8 +30,8 @@ class MigratingMachine(Machine):
         self._reactor = ProcessReactor(process, partial(self._wants_to_end, process))
         connect = partial(self.simulation.ensemble.connect, self)
         parts = self.member.state, self.member.availability, self.member.backend
-        follower = Follower(*parts, self.member.migration, self._reactor, DESCRIBED, connect, self._offload)
-        self.control = Control(*parts, self.member.migration.notes, self._reactor, follower, connect, self._offload)
+        follower = Follower(*parts, self.parts.migration, self._reactor, DESCRIBED, connect, self._offload)
+        self.control = Control(*parts, self.parts.migration.notes, self._reactor, follower, connect, self._offload)
 
     def make_replica(self, config, reactor):
         replica = super().make_replica(config, reactor)

@@ -48,6 +48,7 @@ from znoded.config.schema import MigrateConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.migrate.live import control
+from znoded.server.hooks import TreeObserver
 from znoded.tree.commands import HEAD
 from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
 from znoded.tree.tree import Tree
@@ -211,9 +212,10 @@ class MigrationSimulation(Simulation):
     def proxy_began(self, host: ProxyHost) -> None:
         """The reference takes a zxid for a log index; `look_at` stands in for it."""
         host.tree.observe = host.tree.loaded = None
-        host.member.migration.changed.add(
-            partial(self.world.at, 0, "looks at a proxy", partial(self._look_at_proxy, host))
-        )
+        observer = TreeObserver()
+        look = partial(self.world.at, 0, "looks at a proxy", partial(self._look_at_proxy, host))
+        observer.before_replies = observer.state_replaced = look
+        host.member.observers.insert(0, observer)
 
     def _look_at_proxy(self, host: ProxyHost) -> None:
         if host.serves:

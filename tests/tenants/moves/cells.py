@@ -12,7 +12,7 @@ from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse, b64
 from znoded.api.site import ApiSite
 from znoded.cli.tenants.mover import Aborter, Mover, StepRefused
-from znoded.daemon.native_api import api_backend
+from znoded.daemon.server import api_backend
 from znoded.http.reads import Reads
 from znoded.tenants.routes import Moves
 from znoded.tree.moves.state import Placement, tenant_of
@@ -34,7 +34,7 @@ class MemoryCell(ApiHouse):
         member = self.member
         moves = Moves(
             Reads(member.tree, member.availability, member.gate, self.clock),
-            member.moves,
+            self.parts.moves,
             member.backend.propose,
             lambda: self.cell_id,
         )
@@ -69,7 +69,7 @@ class MemoryCell(ApiHouse):
             self.tree.zxid, self.tree.base = zxid, zxid - self.replica.applied_index
             self.cell_id += " restored"
         self._make_routes()
-        self.site = ApiSite(api_backend(self.member))
+        self.site = ApiSite(api_backend(self.parts))
         self.site.start()
         self.settle()
 

@@ -172,7 +172,7 @@ def test_a_metric_counts_unfinished_moves(source: MemoryCell, target: MemoryCell
     def moving(cell: MemoryCell) -> list[float]:
         return [
             metric.value
-            for metric in tenant_metrics(cell.member.tree, cell.member.tenancy)
+            for metric in tenant_metrics(cell.member.tree, cell.parts.tenancy)
             if metric.name == "tenants_moving"
         ]
 

@@ -20,7 +20,7 @@ from twisted.python.failure import Failure
 
 from znoded.backoff import Backoff
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES, OldEnsemble
-from znoded.jute.txns import Txn
+from znoded.jute.txns import Change, Txn
 from znoded.migrate.checks.rehearsal import Rehearsal
 from znoded.migrate.live.link import Link, Stage
 from znoded.migrate.live.listener import MigrationListener
@@ -119,18 +119,12 @@ class Follower:
         self._timer.clock = reactor
 
     def start(self) -> None:
-        self._listener.to_forward.add(self.forward)
-        self._listener.stray_writes.add(self.stray_write)
-        self._listener.to_rehearse.add(self.rehearsal.note)
-        self._listener.changed.add(self.applied)
+        self._listener.follower = self
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
         """The next leader's first command ends the link for the cell."""
-        self._listener.to_forward.discard(self.forward)
-        self._listener.stray_writes.discard(self.stray_write)
-        self._listener.to_rehearse.discard(self.rehearsal.note)
-        self._listener.changed.discard(self.applied)
+        self._listener.follower = None
         if self._timer.running:
             self._timer.stop()
         self._close_all("this member stops")
@@ -190,6 +184,9 @@ class Follower:
     def forward(self, link: int, index: int, command: bytes) -> None:
         if self.link is not None and self.link.id == link:
             self.link.forward(index, command)
+
+    def rehearse(self, txn: Txn, change: Change) -> None:
+        self.rehearsal.note(txn, change)
 
     def stray_write(self, link: int, txn: Txn) -> None:
         if self.link is not None and self.link.id == link:

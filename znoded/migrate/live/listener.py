@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from twisted.logger import Logger
 
@@ -12,7 +12,7 @@ from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW
-from znoded.server.handshake import Handshake
+from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import barrier
@@ -35,37 +35,31 @@ _PHASE_LINES = {
 }
 
 
-class MigrationListener:
-    """The `Listener` of a front end. Those who take part in the migration subscribe to its events."""
+class LinkListener(Protocol):
+    """The member's link to ZooKeeper, while it runs."""
 
-    def __init__(
-        self,
-        state: ServerState,
-        availability: Availability,
-        backend: Backend,
-        reactor: IReactorTime,
-        handshake: Handshake,
-        track_sessions: Callable[[], None],
-    ) -> None:
+    def forward(self, link: int, index: int, command: bytes) -> None: ...
+    def stray_write(self, link: int, txn: Txn) -> None: ...
+    def rehearse(self, txn: Txn, change: Change) -> None: ...
+    def applied(self) -> None:
+        """A batch was applied, or a snapshot loaded."""
+
+
+class MigrationListener(TreeObserver):
+    """The `Migration` hook of a front end."""
+
+    def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
         self._state = state
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
-        self._handshake = handshake
-        self._track_sessions = track_sessions
-        #: A command is to go to ZooKeeper: the link that sends it, its log index, and the command.
-        self.to_forward: Subscribers[[int, int, bytes]] = Subscribers()
-        #: ZooKeeper took a client's write after the cutover: the link that saw it, and its txn.
-        self.stray_writes: Subscribers[[int, Txn]] = Subscribers()
-        #: A change of ZooKeeper's is about to be applied: its txn, and the change.
-        self.to_rehearse: Subscribers[[Txn, Change]] = Subscribers()
-        #: A member's note to the others was applied.
+        #: None at a proxy, and at a member without `[migrate]`.
+        self.follower: LinkListener | None = None
+        #: Called with each applied note of a member to the others.
         self.notes: Subscribers[[bytes]] = Subscribers()
-        #: A batch was applied, or a snapshot loaded.
-        self.changed: Subscribers[[]] = Subscribers()
         self._token = secrets.randbits(62)
         #: One barrier is under way and the next one collects, so that a flood of handshakes does not reach ZooKeeper.
-        self._asked: list[Callable[[bool], None]] = []
+        self._pending: list[Callable[[bool], None]] = []
         self._collecting: list[Callable[[bool], None]] = []
 
     def confirm(self, then: Callable[[bool], None]) -> None:
@@ -74,47 +68,54 @@ class MigrationListener:
         self._ask()
 
     def _ask(self) -> None:
-        if self._asked or not self._collecting:
+        if self._pending or not self._collecting:
             return
-        self._asked, self._collecting = self._collecting, []
+        self._pending, self._collecting = self._collecting, []
         self._token += 1
         if not self._backend.propose([barrier(wall_ms(), self._token)]):
             self._fail_barriers()
 
     def _fail_barriers(self) -> None:
-        waiting, self._asked, self._collecting = self._asked + self._collecting, [], []
+        waiting, self._pending, self._collecting = self._pending + self._collecting, [], []
         for then in waiting:
             then(False)
 
     def state_replaced(self) -> None:
         """A barrier may have passed unseen."""
         self._fail_barriers()
-        self.changed()
+        self.before_replies()
+
+    def before_replies(self) -> None:
+        if self.follower:
+            self.follower.applied()
 
     # ---- what the tree calls
 
     def forward(self, link: int, index: int, command: bytes) -> None:
-        self.to_forward(link, index, command)
+        if self.follower:
+            self.follower.forward(link, index, command)
 
     def rehearse(self, txn: Txn, change: Change) -> None:
-        self.to_rehearse(txn, change)
+        if self.follower:
+            self.follower.rehearse(txn, change)
 
     def noted(self, payload: bytes) -> None:
         self.notes(payload)
 
     def stray_write(self, link: int, txn: Txn) -> None:
-        self.stray_writes(link, txn)
+        if self.follower:
+            self.follower.stray_write(link, txn)
 
     def drop_clients(self) -> None:
         state = self._state
         state.admission.abort(lambda connection: connection.state is not NEW)
-        self._handshake.forget_all()
+        state.opening.clear()
         self._fail_barriers()
         state.sessions.reopen([live for live in state.sessions if live.closing])
 
     def sessions_loaded(self) -> None:
         self._state.sessions.forget_all()
-        self._track_sessions()
+        self._state.track_sessions()
 
     def phase_changed(self) -> None:
         state = self._state
@@ -135,8 +136,8 @@ class MigrationListener:
 
     def barrier_passed(self, token: int) -> None:
         if token == self._token:
-            asked, self._asked = self._asked, []
-            for then in asked:
+            passed, self._pending = self._pending, []
+            for then in passed:
                 then(True)
             self._ask()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from twisted.logger import Logger
 
@@ -17,8 +17,8 @@ from znoded.proxy.feed.backlog import Backlog
 from znoded.proxy.feed.downstream import Downstream
 from znoded.proxy.feed.wire import UNKNOWN, Kind, Position, ProxyStatus
 from znoded.server.availability import Availability
-from znoded.server.backend import Backend
-from znoded.server.sessions.new_sessions import OpenSession
+from znoded.server.backend import Backend, Uplink
+from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import ClusterSurvey, Neighbour
 from znoded.tenants.tenancy import from_sender
@@ -27,11 +27,11 @@ from znoded.zab_raft.peers.connection import PeerConnection
 
 log = Logger()
 
-PROXIES_LIMIT = 1_000
+MAX_PROXIES = 1_000
 #: Each snapshot under way keeps the znodes as they were when it began.
-SNAPSHOTS_LIMIT = 8
+MAX_SNAPSHOTS = 8
 #: A proxy asks for a read several times a second, unless it is loading a snapshot.
-SILENT_MS_LIMIT = 60_000
+MAX_SILENT_MS = 60_000
 CHECK_S = 5.0
 
 
@@ -40,8 +40,13 @@ def takes_proxies(config: Config) -> bool:
     return bool(config.proxy.listen or config.client.workers or (config.cell.members and not config.is_proxy))
 
 
-class Feed:
-    """The proxies of one front end."""
+class UsageListener(Protocol):
+    def reported(self, sender: int, report: bytes) -> None:
+        """Another process has reported its tenants' usage."""
+
+
+class Feed(TreeObserver):
+    """The proxies of one front end. Surveys and usage reports travel on the same connections."""
 
     def __init__(
         self,
@@ -49,23 +54,16 @@ class Feed:
         availability: Availability,
         backend: Backend,
         reactor: Reactor,
-        open_session: OpenSession,
-        confirm_reports: Callable[[Callable[[bool], None]], None],
-        usage_reported: Callable[[int, bytes], None],
-        survey: ClusterSurvey,
+        uplink: Uplink,
         publish_index: Callable[[int], None] | None,
     ) -> None:
-        """`usage_reported(sender, report)` gets the tenants' usage in other processes.
-
-        Where there are workers, `publish_index` gets the log index of the last command before that is sent.
-        """
+        """Where there are workers, `publish_index` gets the log index of the last command before that is sent."""
         self.state = state
         self.availability = availability
         self.backend = backend
-        self.open_session = open_session
-        self.confirm_reports = confirm_reports
-        self._usage_reported = usage_reported
-        self.survey = survey
+        self.open_session, self.confirm_reports = uplink.open_session, uplink.confirm_reports
+        member = None if state.config.is_proxy else state.config.member
+        self.survey = ClusterSurvey(reactor, uplink.name, member, lambda: [*uplink.neighbours(), *self._neighbours()])
         self.reactor = reactor
         self.call_soon = call_soon_of(reactor)
         #: Whether proxies can connect. Only then is a backlog kept.
@@ -85,6 +83,9 @@ class Feed:
         self._checking: Any = None
         self._is_stopped = False
 
+    def start(self, usage: UsageListener) -> None:
+        self._usage = usage
+
     @property
     def has_subscribers(self) -> bool:
         return bool(self._subscribed())
@@ -93,7 +94,7 @@ class Feed:
         """All proxies below this process, those that follow another proxy included."""
         return [status for each in self._downstreams.values() for status in each.statuses()]
 
-    def neighbours(self) -> list[Neighbour]:
+    def _neighbours(self) -> list[Neighbour]:
         """The proxies and workers that follow this process, for its survey."""
         return [neighbour for each in self._subscribed() for neighbour in each.neighbours()]
 
@@ -102,8 +103,8 @@ class Feed:
     def accepted(self, connection: Incoming) -> None:
         """A proxy has completed the handshake."""
         downstream = Downstream(self, connection)
-        if self._is_stopped or len(self._downstreams) >= PROXIES_LIMIT:
-            downstream.close("it is stopping" if self._is_stopped else f"it has {PROXIES_LIMIT} proxies already")
+        if self._is_stopped or len(self._downstreams) >= MAX_PROXIES:
+            downstream.close("it is stopping" if self._is_stopped else f"it has {MAX_PROXIES} proxies already")
             return
         self._downstreams[connection] = downstream
         self._checking = self._checking or self.reactor.callLater(CHECK_S, self._check)
@@ -115,9 +116,9 @@ class Feed:
             log.info("proxy {name} disconnected", name=downstream.name)
 
     def may_send_snapshot(self) -> bool:
-        return sum(each.takes_snapshot for each in self._downstreams.values()) < SNAPSHOTS_LIMIT
+        return sum(each.takes_snapshot for each in self._downstreams.values()) < MAX_SNAPSHOTS
 
-    def stop(self) -> None:
+    def stopping(self) -> None:
         """Send the proxies to another upstream."""
         self._is_stopped = True
         if self._checking is not None:
@@ -134,13 +135,14 @@ class Feed:
         self._checking = self.reactor.callLater(CHECK_S, self._check) if self._downstreams else None
         now_ms = self.state.monotonic_ms()
         for downstream in list(self._downstreams.values()):
-            if now_ms - downstream.heard_ms > SILENT_MS_LIMIT:
-                downstream.close(f"the proxy was silent for {SILENT_MS_LIMIT // 1000} s")
+            if now_ms - downstream.heard_ms > MAX_SILENT_MS:
+                downstream.close(f"the proxy was silent for {MAX_SILENT_MS // 1000} s")
 
     # ---- what happens at the front end
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:
-        """These are about to be applied here."""
+        if not self.is_enabled:
+            return
         self.backlog.add(first_index, commands)
         if self._publish_index is not None:
             self._publish_index(first_index + len(commands) - 1)
@@ -184,7 +186,7 @@ class Feed:
                 if not downstream.takes_snapshot:
                     downstream.send_now(frame)
 
-    def reports_lost(self) -> None:
+    def leader_reached(self) -> None:
         """There is a new connection to a leader: what the proxies told the leader lately may be lost."""
         for downstream in list(self._downstreams.values()):
             if downstream.is_subscribed or downstream.only_reports:
@@ -201,12 +203,12 @@ class Feed:
 
     def usage_from_above(self, sender: int, report: bytes) -> None:
         """A report from another member, or from a proxy's upstream."""
-        self._usage_reported(sender, report)
+        self._usage.reported(sender, report)
         self._pass_down(from_sender(sender, report))
 
     def usage_from_below(self, source: Downstream, report: bytes) -> None:
         """A report from a proxy, which names its sender itself."""
-        self._usage_reported(0, report)
+        self._usage.reported(0, report)
         if not self.backend.standalone:
             self.backend.tell_members(report)
         self._pass_down(report, source)

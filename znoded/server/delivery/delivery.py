@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
 from znoded.jute.errors import ErrorCode
@@ -18,17 +18,15 @@ from znoded.net.reactor.interface import wall_ms
 from znoded.server.availability import Availability
 from znoded.server.connection import OPEN, ClientConnection
 from znoded.server.delivery.auditor import Auditor
-from znoded.server.delivery.flusher import Flusher
 from znoded.server.delivery.notifications import Bundle, bundles, readers
 from znoded.server.handshake import Handshake
+from znoded.server.hooks import Hooks
 from znoded.server.replies import NOTIFICATION, REPLY, REPLY_HEADER_BYTES, notification_frame, reply_frame
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.state import ServerState
 from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
 from znoded.tree.migration.apply import runs
-from znoded.tree.migration.phases import Listener
-from znoded.tree.moves.commands import INTERNAL_OPS as MOVE_OPS
 from znoded.tree.tree import Applied
 
 SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
@@ -46,31 +44,24 @@ FEW_EVENTS = 2
 
 
 class Delivery:
-    """Applies batches of commands for one member."""
+    """Applies batches of commands for one front end."""
 
     def __init__(
         self,
         state: ServerState,
         availability: Availability,
-        flusher: Flusher,
         expiry_log: ExpiryLog,
         pipeline: Pipeline,
         handshake: Handshake,
-        migration: Listener,
-        move_applied: Callable[[bytes, int], None],
-        applied: Callable[[], None],
+        hooks: Hooks,
     ) -> None:
-        """`move_applied(command, error)` follows each command of a tenant's move, and `applied()` each batch."""
-        self._migration = migration
         self._state = state
         self._availability = availability
-        self._flusher = flusher
         self._expiry_log = expiry_log
-        self._pipeline = pipeline
+        self._pipeline, self._flusher = pipeline, pipeline.flusher
         self._handshake = handshake
+        self._observers, self._migration = hooks.observers, hooks.migration
         self._notified = 0  # watchers, in the batch that is being applied
-        self._move_applied = move_applied
-        self._applied = applied
         self.auditor: Auditor | None = None
 
     def follow_audit_settings(self) -> None:
@@ -79,19 +70,24 @@ class Delivery:
         self.auditor = (self.auditor or Auditor(self._state, self._availability)) if is_enabled else None
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
-        """Apply commands that follow each other in the log, and send what comes of them."""
+        """Apply consecutive commands of the log, and send their results. All effects of a batch are ordered here."""
+        for observer in self._observers:
+            observer.committed(first_index, commands)
         tree, load = self._state.tree, self._state.load
         if (now_s := time.monotonic()) >= load.period_ends_s:
             load.end_period(now_s)
         last_zxid = tree.base + first_index + len(commands) - 1 if tree.migration is None else -1
         for run, applied in runs(tree, first_index, commands, self._migration):
             self._deliver(run, applied, last_zxid)
-        self._applied()
+        for observer in self._observers:
+            observer.before_replies()
         if self.auditor is not None:
             self.auditor.log.flush()
         self._flusher.flush()
         if self._notified:
             self._count_notifications(commands[0])
+        for observer in self._observers:
+            observer.after_replies(commands)
 
     def _deliver(self, commands: Iterable[bytes], applied: Iterator[Applied], last_zxid: int) -> None:
         """Carry out each command, and queue its notifications and its reply."""
@@ -250,8 +246,9 @@ class Delivery:
                         self._flusher.flush_later(connection)  # which reads on
         elif op == Op.CLOSE_SESSION:
             self._session_ended(session_id, attach, sequence, error)
-        elif op in MOVE_OPS:
-            self._move_applied(command, error)
+        elif op not in ANSWERS:
+            for observer in self._observers:
+                observer.internal_applied(op, command, error)
         return op not in ANSWERS
 
     def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:

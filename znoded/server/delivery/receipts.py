@@ -12,15 +12,14 @@ pings that long after an event was sent has read past the event, unless it reads
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import Level
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.status.server_view import StateView
 from znoded.tree.receipts import receipts_command
-from znoded.tree.tree import Tree
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -90,16 +89,9 @@ class Listener:
 class Receipts:
     """Proposes the receipts of one member's connections, so that every member knows them."""
 
-    def __init__(
-        self,
-        tree: Tree,
-        monotonic_ms: Callable[[], int],
-        availability: Availability,
-        backend: Backend,
-        reactor: Reactor,
-    ) -> None:
-        self._tree = tree
-        self._monotonic_ms = monotonic_ms
+    def __init__(self, state: StateView, availability: Availability, backend: Backend, reactor: Reactor) -> None:
+        self._state = state
+        self._tree = state.tree
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
@@ -111,7 +103,8 @@ class Receipts:
         if live is None or not connection.owns_session:
             return
         sent_zxid = None if connection.is_blocked or self._tree.migration is not None else self._tree.zxid
-        if zxid := listener.pinged(self._monotonic_ms(), live.timeout_ms, connection.stats.packets_sent, sent_zxid):
+        now_ms = self._state.monotonic_ms()
+        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_sent, sent_zxid):
             if not self._collected:
                 self._reactor.callLater(BATCH_S, self._propose)
             self._collected[live.session_id] = zxid

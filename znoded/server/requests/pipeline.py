@@ -23,20 +23,23 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
-from znoded.net.reactor.interface import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
 from znoded.server.delivery.flusher import Flusher
+from znoded.server.delivery.receipts import Receipts
 from znoded.server.handshake import Handshake
+from znoded.server.hooks import Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.requests.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.requests.queue import RequestQueue
 from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
-from znoded.server.requests.rules import GRANTED_ONCE, HELD, Admit
+from znoded.server.requests.rules import GRANTED_ONCE, HELD
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
+from znoded.server.unread_output import UnreadOutput
 from znoded.tree.acl import Identity, size_bytes
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
 from znoded.tree.reads import GET_DATA, read
@@ -63,7 +66,7 @@ LOGINS = ops_with(Trait.LOGIN)
 #: All that change something: `WRITES`, and the one whose command its leader makes.
 CHANGES = ops_with(Trait.WRITE | Trait.DECIDED)
 
-#: What waits, in a cell, until it is known that nothing newer was committed elsewhere. `sync` does always.
+#: What waits, in a cluster, until it is known that nothing newer was committed elsewhere. `sync` does always.
 GATED = ops_with(Trait.GATED)
 NOTHING: frozenset[int] = frozenset()
 #: What a member that is cut off from the others cannot do.
@@ -96,35 +99,34 @@ Send = Callable[[ClientConnection, int, bytes], None]
 
 
 class Pipeline:
-    """Serves the requests of all connections of one member."""
+    """Serves the requests of all connections of one front end."""
 
     def __init__(
         self,
+        *,
         state: ServerState,
         availability: Availability,
-        limiter: Limiter,
         backend: Backend,
-        flusher: Flusher,
-        queue: RequestQueue,
+        reactor: Reactor,
+        limiter: Limiter,
         leases: Leases,
-        gate: ReadGate | None,
         handshake: Handshake,
-        answers: Answers,
-        admit: Admit,
-        is_guarded: bool,
+        hooks: Hooks,
     ) -> None:
-        """`admit` sees each request first: of a tree with tenants, or of any tree if `is_guarded`."""
         self._state = state
         self._availability = availability
-        self._limiter = limiter
         self._backend = backend
-        self._flusher = flusher
-        self._queue = queue
-        self._scheduler = queue.scheduler
-        self._unread = queue.unread
+        self._limiter = limiter
         self._leases = leases
-        self._gate = gate
         self._handshake = handshake
+        self.flusher = Flusher(state.tree, state.stats)
+        self.unread = UnreadOutput(state, limiter, reactor)
+        self.queue = RequestQueue(state, leases, self.unread, reactor)
+        self._scheduler = self.queue.scheduler
+        #: Holds reads until the leader has confirmed them; None at a standalone server.
+        self.gate: ReadGate | None = None
+        if not backend.standalone:
+            self.gate = ReadGate(reactor, self.serve, backend.confirm_reads, leases.report, state.config.batch_delays)
         self._tree = state.tree
         self._stats = state.stats
         self._load = state.load
@@ -132,8 +134,9 @@ class Pipeline:
         self._outstanding_limit = state.limits.outstanding_per_connection
         self._outstanding_bytes_limit = state.limits.outstanding_bytes_per_connection
         self.limit_frames(state.limits.frame_bytes)
-        self._admit = admit
-        self._is_guarded = is_guarded
+        self._admit = hooks.admit
+        self._is_guarded = hooks.router is not None
+        answers = Answers(state, limiter, backend, Receipts(state, availability, backend, reactor))
         self._read_and_watch = answers.read_and_watch
         self._senders = {
             op: self._sender_of(answer, None if op == PING else op) for op, answer in answers.by_op.items()
@@ -180,7 +183,7 @@ class Pipeline:
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
         zxid = tree.zxid
         frame_limit = self._frame_bytes
-        gate = self._gate
+        gate = self.gate
         gated = NOTHING if gate is None or confirmed else GATED
         unpack = REQUEST_WITH_PATH.unpack_from
         pack = REPLY.pack
@@ -214,7 +217,7 @@ class Pipeline:
                 head_prefix = lane_op = None
                 may_stall = False
                 is_late = clock() >= ends_s
-                may_wait = MAY_WAIT if self._unread.is_full else MAY_BE_LONG
+                may_wait = MAY_WAIT if self.unread.is_full else MAY_BE_LONG
                 end = len(data)
                 while end - position >= 12:
                     try:
@@ -233,7 +236,7 @@ class Pipeline:
                             break
                         lane = self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn)
                         if lane is not None:
-                            self._queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
+                            self.queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
                             position, may_stall = end, True
                             break
                     if has_rules and path_reads:
@@ -392,7 +395,7 @@ class Pipeline:
         self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
     ) -> Hashable:
         """None if the request in `data[start:end]` is served now. One that is long to make also waits for its kind."""
-        is_short_of_room = is_late or self._unread.is_full
+        is_short_of_room = is_late or self.unread.is_full
         if connection.is_own or not (is_short_of_room or self._scheduler.is_waiting(op)):
             return None  # an own one is part of an HTTP request, which has had its turn
         has_turn = turn is not None and not start
@@ -617,13 +620,13 @@ class Pipeline:
             if send is None:
                 break
             if connection.is_blocked and not despite_block:
-                self._flusher.lagging[connection.session_id] = connection
+                self.flusher.lagging[connection.session_id] = connection
                 return
             pending.popleft()
             send(connection, xid, record)
             if connection.out_bytes > OUTPUT_SLICE_BYTES:
                 connection.flush()
-        self._flusher.lagging.pop(connection.session_id, None)
+        self.flusher.lagging.pop(connection.session_id, None)
 
     # ---- who is asking
 

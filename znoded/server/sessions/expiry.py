@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.server.hooks import TreeObserver
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.outages import TIMEOUT_DIVISOR
 from znoded.server.state import ServerState
@@ -27,15 +28,15 @@ EXPIRIES_PER_LOOK = 2_000
 HEARING_S = 0.1
 #: Between two looks at the sessions, however short a tick is: a hearing is over before the next one begins, and a
 #: process that is a little late does not count as paused.
-LOOK_MS_LEAST = 200
+MIN_LOOK_MS = 200
 #: Progress is sampled so many times from one look to the next.
 SAMPLES_PER_LOOK = 8
 
 log = Logger()
 
 
-class SessionExpiry:
-    """`applied` has to be called after each batch of commands."""
+class SessionExpiry(TreeObserver):
+    """Expires silent sessions while this member leads."""
 
     def __init__(
         self,
@@ -53,7 +54,7 @@ class SessionExpiry:
         self._leases = leases
         self._reactor = reactor
         self._has_unapplied = has_unapplied
-        self._look_ms = max(state.config.tick_ms, LOOK_MS_LEAST)
+        self._look_ms = max(state.config.tick_ms, MIN_LOOK_MS)
         self._last_look_ms = 0
         #: When the log last committed, or had nothing to commit; and the zxid at the last sample.
         self._committed_ms = self._sampled_zxid = 0
@@ -73,7 +74,7 @@ class SessionExpiry:
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
 
-    def stop(self) -> None:
+    def stopping(self) -> None:
         """Decide nothing more."""
         self._due_ms = None
         for timer, _ in self._timers:
@@ -83,7 +84,7 @@ class SessionExpiry:
             if step.active():
                 step.cancel()
 
-    def applied(self) -> None:
+    def after_replies(self, commands: list[bytes]) -> None:
         """The cluster has committed something."""
         if self._due_ms is not None:
             self._later(0, self._expire, self._due_ms)

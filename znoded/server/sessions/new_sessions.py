@@ -14,15 +14,10 @@ from znoded.server.state import ServerState
 from znoded.tree.proposals import new_session
 
 #: New sessions that may be on their way through the log. An attach waits behind no more than these.
-PROPOSED_MOST = 1024
+MAX_PROPOSED = 1024
 #: During a reconnect storm, so many are opened.
 STORM_SESSIONS_PER_SECOND = 250
 STEP_S = 0.02
-
-#: Proposes a new session with an attach and a timeout in ms. False, and nothing done, if the log takes none or
-#: `limits.sessions` is reached. The third argument gets the id before the command is applied. At a proxy that is later,
-#: and again after a change of its upstream: the last id counts, and 0 says that the session was refused after all.
-OpenSession = Callable[[int, int, Callable[[int], None]], bool]
 
 
 def propose_session(
@@ -66,7 +61,7 @@ class NewSessions:
 
     def ask(self, connection: ClientConnection, timeout_ms: int) -> None:
         """Open a session for this connection, now or when its turn comes."""
-        if not (self._waiting or self._availability.has_storm or len(self.proposed) >= PROPOSED_MOST):
+        if not (self._waiting or self._availability.has_storm or len(self.proposed) >= MAX_PROPOSED):
             self._open(connection, timeout_ms)
         elif len(self._waiting) >= self._state.limits.new_sessions_waiting:
             why = f"{len(self._waiting)} clients already wait for a new session (limits.new_sessions_waiting)"
@@ -102,7 +97,7 @@ class NewSessions:
 
     def _step(self, since_s: float) -> None:
         self._is_stepping = False
-        count = min(len(self._waiting), PROPOSED_MOST - len(self.proposed))
+        count = min(len(self._waiting), MAX_PROPOSED - len(self.proposed))
         if self._availability.has_storm:
             count = min(count, round((self._reactor.seconds() - since_s) * STORM_SESSIONS_PER_SECOND))
         for _ in range(count):

@@ -1,0 +1,139 @@
+"""Assembles what members, proxies and workers all have: a front end, with tenants, moves, migration and the feed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Generic
+
+from twisted.internet.defer import Deferred
+
+from znoded.api.backend import Backend as ApiBackend
+from znoded.api.waiting import PATIENCE_S, Waiting
+from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
+from znoded.http.reads import Reads
+from znoded.migrate.live.listener import MigrationListener
+from znoded.net.reactor.interface import Reactor
+from znoded.proxy.cells.router import Router
+from znoded.proxy.feed.feed import Feed
+from znoded.proxy.feed.metrics import feed_metrics
+from znoded.server.admission import Occupancy
+from znoded.server.availability import Availability
+from znoded.server.handshake import new_mark
+from znoded.server.hooks import Hooks
+from znoded.server.listeners import Listeners
+from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.local_session import LocalSession
+from znoded.server.shedding import Shedding
+from znoded.server.state import ServerState
+from znoded.status.four_letter_words import Words
+from znoded.status.load import recording
+from znoded.status.server_status import ServerStatus
+from znoded.tenants.api_rules import ApiRules
+from znoded.tenants.metrics import tenant_metrics
+from znoded.tenants.moves import TenantMoves
+from znoded.tenants.tenancy import Tenancy
+from znoded.tenants.throttle import Throttle
+
+
+def _plain_words(state: ServerState, _availability: Availability, _feed: Feed, status: ServerStatus) -> Words:
+    return Words(status, state.config.words.allow)
+
+
+@dataclass(frozen=True)
+class Hosting:
+    """What a server shares with the other cells of its process, and with its workers or its parent."""
+
+    listeners: Listeners
+    #: False if its connections come through the ports of another cell.
+    has_own_ports: bool = True
+    on_listening: Callable[[], None] = lambda: None
+    make_words: Callable[[ServerState, Availability, Feed, ServerStatus], Words] = _plain_words
+    #: What its attaches are made of, where a parent decides that.
+    number: int | None = None
+    mark: int | None = None
+    #: At a parent: tells the workers the log index of the last command.
+    publish_index: Callable[[int], None] | None = None
+    #: Where a proxy has several cells.
+    router: Router | None = None
+    cell_name: str = ""
+    occupancy: Occupancy | None = None
+
+
+class Server(Generic[BackendT]):
+    """The features that follow the tree, and the front end that is built with them as its hooks."""
+
+    def __init__(
+        self,
+        *,
+        state: ServerState,
+        availability: Availability,
+        backend: BackendT,
+        reactor: Reactor,
+        feed: Feed,
+        role: Role,
+        hosting: Hosting,
+    ) -> None:
+        confirm_reports, router = role.uplink.confirm_reports, hosting.router
+        leases = Leases(
+            reactor, lambda: state.monotonic_ms(), backend, confirm_reports, state.sessions, state.admission
+        )
+        self.feed, self.survey = feed, feed.survey
+        self.survey.on(recording.TOPIC, state.load.answer)
+        self.shedding = Shedding(state, availability, backend, reactor, self.survey)
+        self.migration = MigrationListener(state, availability, backend, reactor)
+        self.moves = TenantMoves(state, availability, backend)
+        self.tenancy = Tenancy(state, availability, backend, reactor, feed.share_usage, feed.is_enabled)
+        throttle = Throttle(state, leases, self.tenancy)
+        hooks = Hooks(
+            observers=[self.migration, feed, self.tenancy, self.moves],
+            migration=self.migration,
+            admit=router.guard(state, throttle.admit) if router else throttle.admit,
+            quota_allows=self.tenancy.may_watch,
+            router=router,
+        )
+        state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
+        metrics = [partial(feed_metrics, feed)]
+        status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status, metrics)
+        number = state.number if hosting.number is None else hosting.number
+        self.front_end: FrontEnd[BackendT] = FrontEnd(
+            state=state,
+            availability=availability,
+            backend=backend,
+            reactor=reactor,
+            leases=leases,
+            words=hosting.make_words(state, availability, feed, status),
+            role=role,
+            hooks=hooks,
+            ports=ClientPorts(hosting.listeners, hosting.has_own_ports, hosting.on_listening),
+            owner=(number, new_mark() if hosting.mark is None else hosting.mark),
+        )
+
+    def start(self, listener: object) -> Deferred[Any]:
+        """See `FrontEnd.start`."""
+        self.feed.start(self.tenancy)
+        return self.front_end.start(listener)
+
+
+def reads_of(front_end: FrontEnd[Any]) -> Reads:
+    """Linearizable reads over HTTP."""
+    return Reads(front_end.tree, front_end.availability, front_end.gate, front_end.reactor)
+
+
+def api_backend(server: Server[Any]) -> ApiBackend:
+    """The back end of the native API. It reads at once, and writes after its `start`."""
+    front_end = server.front_end
+    state, availability, reactor = front_end.state, front_end.availability, front_end.reactor
+    return ApiBackend(
+        state=state,
+        availability=availability,
+        limiter=front_end.limiter,
+        log=front_end.backend,
+        reactor=reactor,
+        reads=reads_of(front_end),
+        session=LocalSession(state, availability, front_end.connections, reactor, int(PATIENCE_S * 1000)),
+        sessions=front_end.unconnected,
+        waiting=Waiting(state.tree, front_end.observers, reactor),
+        tenants=ApiRules(state.tree, server.tenancy),
+    )

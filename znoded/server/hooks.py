@@ -1,0 +1,73 @@
+"""How features take part in a front end that does not know them: `TreeObserver`, and the `Hooks` around it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Protocol
+
+from znoded.server.connection import ClientConnection, Received
+from znoded.server.requests.rules import Admit
+from znoded.tree.migration.phases import Listener
+
+
+class TreeObserver:
+    """Follows the changes of a tree, and implements only the calls that it needs.
+
+    The first four calls come in this order, from `Delivery.apply_batch`.
+    """
+
+    def committed(self, first_index: int, commands: list[bytes]) -> None:
+        """A batch is about to be applied."""
+
+    def internal_applied(self, op: int, command: bytes, error: int) -> None:
+        """The command just applied is a server's own, and is not about a session."""
+
+    def before_replies(self) -> None:
+        """The batch is applied, and its replies are not sent yet."""
+
+    def after_replies(self, commands: list[bytes]) -> None:
+        """The batch's replies and notifications are sent."""
+
+    def state_replaced(self) -> None:
+        """The tree was loaded from a checkpoint or a snapshot."""
+
+    def leader_reached(self) -> None:
+        """There is a new leader, or a new connection to it: what it was sent lately may be lost."""
+
+    def stopping(self) -> None:
+        """The front end takes no more requests."""
+
+
+class Migration(Listener, Protocol):
+    """A live migration, in which ZooKeeper may order the writes."""
+
+    def confirm(self, then: Callable[[bool], None]) -> None:
+        """As `Backend.confirm_reads`, for what ZooKeeper has committed."""
+
+
+class Router(Protocol):
+    """Chooses the cell of each connection, at a proxy with several."""
+
+    def serve(self, received: Received) -> None:
+        """Serve what the poller has read, each connection in its cell."""
+
+    def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
+        """Whether another cell has taken a new connection, with its first bytes."""
+
+    def admits(self, connection: ClientConnection) -> bool:
+        """Whether its cell is still the right one. If not, it was closed."""
+
+
+@dataclass(frozen=True)
+class Hooks:
+    """All that a front end calls of features."""
+
+    #: Called in this order. A part that starts later appends itself.
+    observers: list[TreeObserver]
+    migration: Migration
+    #: Sees each request first: of a tree with tenants, or of any tree if there is a `router`.
+    admit: Admit
+    #: Whether the tenants' quotas allow watches on these paths; the flag is set for watches that are restored.
+    quota_allows: Callable[[Iterable[bytes], bool], bool]
+    router: Router | None
