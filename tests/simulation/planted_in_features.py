@@ -32,7 +32,7 @@ def _silent_clients_stay_connected() -> list[Plant]:
 
 
 def _each_member_applies_its_own_settings() -> list[Plant]:
-    return [(TreeOptions, "decided", lambda _: lambda options, _encoded: options)]
+    return [(TreeOptions, "decided", lambda _: lambda options, *_encoded: options)]
 
 
 def _the_keyspace_has_no_limit() -> list[Plant]:

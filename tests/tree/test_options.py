@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.jute.factory import i8, string
 from tests.tree.tables import state
 from tests.tree.world import World
+from znoded.config import parse
 from znoded.jute.errors import ErrorCode
 from znoded.tree.commands import Command
-from znoded.tree.options import TreeOptions
+from znoded.tree.create import check_limits
+from znoded.tree.options import REPLICATED, TreeOptions
+from znoded.tree.refusal import Refused
 from znoded.tree.tree import Tree
 
 OTHERS = TreeOptions(
@@ -52,3 +57,23 @@ def test_a_term_with_undecodable_options_is_a_marshalling_error() -> None:
         assert house.command(Command.NEW_TERM, i8(5) + string(b"secret") + options) == ErrorCode.MARSHALLING_ERROR
     assert house.tree.term == 1
     assert house.tree.options == TreeOptions()
+
+
+def test_the_replicated_options_are_taken_from_the_configuration() -> None:
+    config = parse({"tree": {"reconfig": True}, "limits": {"acl_entries": 7}, "auth": {"sasl_users": {"ann": "pw"}}})
+    expected = TreeOptions(reconfig=True, acl_entries=7, sasl_ids=True, history_bytes=1)
+    assert TreeOptions(history_bytes=1).configured(config) == expected
+
+
+def test_an_option_has_its_default_below_its_level(monkeypatch) -> None:
+    monkeypatch.setitem(REPLICATED, "acl_entries", REPLICATED["acl_entries"]._replace(level=3))
+    assert OTHERS.decided(OTHERS.encode(2), 2).acl_entries == TreeOptions().acl_entries
+    assert TreeOptions().decided(OTHERS.encode(3), 3) == OTHERS
+
+
+def test_a_create_may_reach_a_limit_and_not_exceed_it() -> None:
+    tree = Tree(OTHERS)
+    check_limits(tree, b"/zookeeper/quota/abc", 0)
+    with pytest.raises(Refused):
+        check_limits(tree, b"/zookeeper/quota/abcd", 0)
+    assert tree.refusals == {"children_bytes": 1}

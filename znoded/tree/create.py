@@ -117,9 +117,9 @@ def create_node(
     if parent_owner:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     path_bytes, data_bytes = len(path), len(data) - 4
-    if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:
-        tree.refusals["children_bytes"] += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+    owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
+    if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:  # spares most creates the call
+        check_limits(tree, path, owner)
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
     added_bytes = path_bytes + data_bytes + EMPTY_NODE_BYTES
@@ -142,7 +142,6 @@ def create_node(
         undo.nodes.setdefault(path, None)
         undo.nodes.setdefault(parent, parent_node)
         undo.created.setdefault(parent, tree.created.get(parent))
-    owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
     stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
     nodes[path] = dirty.nodes[path] = node = data + stat
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
@@ -168,6 +167,13 @@ def create_node(
     if tree.tenants is not None:
         tree.tenants.changed(path, 1, data_bytes)
     return path, stat
+
+
+def check_limits(tree: Tree, path: bytes, owner: int) -> None:
+    """Refuse a create that exceeds a limit in `TreeOptions`."""
+    for limit in tree.options.exceeded_by_create(tree, path, owner):
+        tree.refusals[limit] += 1
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
 
 def _check_ttl(tree: Tree, flags: int, ttl_ms: int | None) -> None:

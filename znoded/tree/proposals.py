@@ -52,7 +52,7 @@ def sweep_node(time_ms: int, path: bytes, mzxid: int, pzxid: int) -> bytes:
 
 def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, level: int = Level.BASE) -> bytes:
     """Begin a leader's term, with its options and level. `cell_secret` becomes the cell's if it has none yet."""
-    record = encode_long(term) + encode_buffer(cell_secret) + encode_buffer(options.encode())
+    record = encode_long(term) + encode_buffer(cell_secret) + encode_buffer(options.encode(level))
     if level >= Level.ONE_ENGINE:
         limit_bytes = UNSET if options.keyspace_bytes is None else options.keyspace_bytes
         record += encode_int(level) + encode_ustring(__version__.encode()) + encode_long(limit_bytes)

@@ -149,7 +149,7 @@ def meta_of(tree: Tree) -> Changed:
         b"zxid": LONG.pack(tree.zxid),
         b"term": LONG.pack(tree.term),
         b"cell_secret": tree.cell_secret,
-        b"options": tree.options.encode(),
+        b"options": tree.options.encode(tree.level),
         b"session_numbers": _encode_numbers(tree.session_numbers),
         HISTORY_OLDEST: LONG.pack(tree.history.oldest),
         HISTORY_TIME: LONG.pack(tree.history.log.dropped_time_ms) if tree.level >= Level.HEALING else None,
@@ -220,7 +220,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.migration = Migration.decode(meta[b"migration"]) if b"migration" in meta else None
     tree.term = LONG.unpack(meta[b"term"])[0]
     tree.cell_secret = meta[b"cell_secret"]
-    tree.options = tree.options.decided(meta[b"options"])
+    tree.options = tree.options.decided(meta[b"options"], tree.level)
     tree.session_numbers = _decode_numbers(meta[b"session_numbers"])
     tree.roster = meta[b"roster"]
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]

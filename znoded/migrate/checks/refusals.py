@@ -17,7 +17,8 @@ from znoded.login_schemes import scheme_of
 from znoded.server.state import tree_options
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import OPEN_ACL, Acls, fix_acl
-from znoded.tree.paths import check_name, names_bytes, parent_of
+from znoded.tree.options import REPLICATED
+from znoded.tree.paths import check_name
 from znoded.tree.refusal import Refused
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import is_policy_path
@@ -26,13 +27,11 @@ from znoded.tree.znode import STAT_BYTES, data_bytes_of
 
 #: Each rule, with its cause and remedy.
 RULES = {
+    **{name: option.refusal for name, option in REPLICATED.items() if option.refusal},
     "frame_bytes": "the request is too large: raise limits.frame_bytes",
     "sessions": "there are too many sessions: raise limits.sessions",
-    "children_bytes": "the parent has too many children: raise limits.children_bytes",
     "keyspace_bytes": "the tree is too large: raise limits.keyspace_bytes",
-    "acl_entries": "the ACL is too long: raise limits.acl_entries",
     "acl": "the ACL has a scheme or an id that is not valid here: set auth.sasl_users or client.tls.client_ca",
-    "ttl_nodes": "TTL nodes are off: set tree.ttl_nodes",
     "quota": "it exceeds a hard quota: raise the quota, or set tree.enforce_quota = false",
     "name": "the name has a character that ZooKeeper 3.9 refuses too",
     "tenant_quota": "it exceeds a limit of its tenant: change the tenant's policy",
@@ -46,17 +45,17 @@ _AUTH_ENTRY_BYTES = 16
 
 
 class Rules:
-    """Those of one configuration."""
+    """The rules of one configuration."""
 
     def __init__(self, config: Config) -> None:
         self._limits, self._options = config.limits, tree_options(config)
 
-    def broken_by(self, tree: Tree, change: Change) -> Iterator[str]:
-        """Keys of `RULES`."""
+    def broken_by(self, tree: Tree, change: Change, session_id: int = 0) -> Iterator[str]:
+        """The keys in `RULES` of the rules that a session's change breaks."""
         if type(change) is CreateSession and len(tree.sessions) >= self._limits.sessions:
             yield "sessions"
         elif type(change) is Create:
-            yield from self._create(tree, change)
+            yield from self._create(tree, change, session_id if change.is_ephemeral else 0)
         elif type(change) is SetData and change.path in tree.nodes:
             added_bytes = len(change.data or b"") - data_bytes_of(tree.nodes[change.path])
             yield from self._growth(tree, change.path, change.data or b"", 0, added_bytes, 0)
@@ -74,15 +73,14 @@ class Rules:
         ):
             yield "tenant_policy"
 
-    def _create(self, tree: Tree, create: Create) -> Iterator[str]:
-        path, parent, data = create.path, parent_of(create.path), create.data or b""
+    def _create(self, tree: Tree, create: Create, owner: int) -> Iterator[str]:
+        path, data = create.path, create.data or b""
         if create.op == Op.CREATE_TTL and not self._options.ttl_nodes:
             yield "ttl_nodes"
         yield from self._acl(create.acl)
         if not check_name(path.rpartition(b"/")[2]):
             yield "name"
-        if tree.children_bytes.get(parent, 0) + names_bytes(parent, (path,)) > self._options.children_bytes:
-            yield "children_bytes"
+        yield from self._options.exceeded_by_create(tree, path, owner)
         yield from self._growth(tree, path, data, 1, len(data), _acl_bytes(create.acl))
 
     def _acl(self, acl: Acls | None) -> Iterator[str]:

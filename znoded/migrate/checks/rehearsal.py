@@ -69,7 +69,7 @@ class Rehearsal:
         if txn.zxid != self._zxid:
             self._zxid = txn.zxid
             self._count(txn)
-        for rule in self._rules.broken_by(self._tree, change):
+        for rule in self._rules.broken_by(self._tree, change, txn.session):
             self._refuse(rule, txn.zxid, change)
 
     def _count(self, txn: Txn) -> None:
