@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import re
-import socket
 import time
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 from znoded.testing.ports import HOST
 from znoded.testing.process import Process
+from znoded.word_client import ask_word
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 LOOPBACK = HOST
@@ -105,9 +105,6 @@ def cpu_seconds(pid: int) -> float:
 
 def four_letter_word(port: int, word: bytes, timeout_s: float = 2.0) -> bytes:
     """What the server on a loopback port answers to a four-letter word; b"" while nothing answers there."""
-    answer = b""
-    with contextlib.suppress(OSError), socket.create_connection((LOOPBACK, port), timeout_s) as connection:
-        connection.sendall(word)
-        while chunk := connection.recv(65536):
-            answer += chunk
-    return answer
+    with contextlib.suppress(OSError):
+        return ask_word((LOOPBACK, port), word, timeout_s).encode()
+    return b""

@@ -9,14 +9,13 @@ from typing import Any
 
 import tomli_w
 
-from znoded.testing.api_address import with_api
 from znoded.testing.local_cluster import LocalCluster, Ports, member_directory, member_settings
 from znoded.testing.ports import endpoint, free_port, release_ports
 from znoded.testing.process import Process
 from znoded.testing.reaper import temporary_directory
 from znoded.testing.relays import Relays
 from znoded.testing.sessions import expire_session
-from znoded.testing.settings import TEST_CLUSTER_DEFAULTS, TEST_DEFAULTS, Settings, merged
+from znoded.testing.settings import TEST_CLUSTER_DEFAULTS, TEST_DEFAULTS, Settings, merged, with_api
 
 MAX_MEMBERS = 9
 

@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import NoReturn, Self
 
 from znoded.forks import Origin
-from znoded.testing.api_address import ApiAddress, api_address
 from znoded.testing.control import module_command, send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.reaper import spawn
+from znoded.testing.settings import ApiAddress, api_address
 from znoded.word_client import ask_word, mode_in
 
 START_TIMEOUT_S = 120.0
@@ -71,7 +71,7 @@ class Process:
     @property
     def api_hosts(self) -> str:
         """The HTTP API's `HOST:PORT`, for `asyncio_client` and `twisted_client`."""
-        return f"{self._api().host}:{self.api_port}"
+        return str(self._api().address)
 
     @property
     def api_url(self) -> str:
@@ -79,7 +79,7 @@ class Process:
 
     @property
     def api_port(self) -> int:
-        return self._api().port
+        return self._api().address.port
 
     def _api(self) -> ApiAddress:
         if address := api_address(tomllib.loads(self._toml)):

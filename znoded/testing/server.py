@@ -7,12 +7,11 @@ from typing import Any
 
 import tomli_w
 
-from znoded.testing.api_address import with_api
 from znoded.testing.ports import free_port, release_ports
 from znoded.testing.process import Process
 from znoded.testing.reaper import temporary_directory
 from znoded.testing.sessions import expire_session
-from znoded.testing.settings import TEST_DEFAULTS, Settings, merged
+from znoded.testing.settings import TEST_DEFAULTS, Settings, merged, with_api
 
 
 class Server(Process):

@@ -1,10 +1,14 @@
-"""The configuration of a local server: tables that are merged and written as TOML."""
+"""The configuration of a local server: tables that are merged and written as TOML, and where its API is."""
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
+
+from znoded.addresses import Address, host_of
+from znoded.testing.ports import HOST, endpoint
 
 #: TOML text, or its tables.
 Settings = str | Mapping[str, Any]
@@ -16,6 +20,7 @@ TEST_DEFAULTS = {
     "words": {"allow": ["*"]},
 }
 TEST_CLUSTER_DEFAULTS = {"cluster": {"heartbeat_ms": 50, "election_ms": 500}}
+_WILDCARDS = {"": HOST, "0.0.0.0": HOST, "::": "::1"}
 
 
 def merged(*layers: Settings) -> dict[str, Any]:
@@ -40,3 +45,34 @@ def _merge(target: dict[str, Any], source: Mapping[str, Any]) -> None:
             _merge(target[key], value)
         else:
             target[key] = value
+
+
+class ApiAddress(NamedTuple):
+    scheme: str
+    address: Address
+
+
+def api_address(settings: Mapping[str, Any]) -> ApiAddress | None:
+    """None if `api.listen` is not a TCP port. It is `HOST:PORT`, `:PORT`, or one of Twisted's endpoints."""
+    api = settings.get("api")
+    if not isinstance(api, Mapping):
+        return None
+    listen = str(api.get("listen", ""))
+    if re.match(r"(tcp6?|ssl):", listen):
+        port = re.search(r"^\w+:(\d+)", listen)
+        interface = re.search(r":interface=((?:\\.|[^:])*)", listen)
+        host = interface[1].replace("\\", "") if interface else ""
+    else:
+        port = re.search(r":(\d+)$", listen)
+        host = host_of(listen) if port and port.start() else ""
+    if port is None:
+        return None
+    scheme = "https" if "tls" in api or listen.startswith("ssl:") else "http"
+    return ApiAddress(scheme, Address(_WILDCARDS.get(host, host), int(port[1])))
+
+
+def with_api(settings: Mapping[str, Any], port: int) -> dict[str, Any]:
+    """With the API on `port`, unless the settings have their own `api.listen`. Their port 0 is replaced too."""
+    ours = {"api": {"listen": endpoint(port)}}
+    theirs = api_address(settings)
+    return merged(settings, ours) if theirs and not theirs.address.port else merged(ours, settings)
