@@ -4,6 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from tests.jute.wire_records import (
+    DeleteContainerRequest,
+    GetAclReply,
+    GetAllChildrenNumberReply,
+    GetChildren2Reply,
+    GetEphemeralsReply,
+    SaslReply,
+    SyncReply,
+    WatcherEvent,
+)
 from znoded.jute.fields import Record
 from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest
 from znoded.jute.ops import Op
@@ -15,28 +25,20 @@ from znoded.jute.records import (
     CreateReply,
     CreateRequest,
     CreateTtlRequest,
-    DeleteContainerRequest,
     DeleteRequest,
     EmptyRecord,
     ErrorReply,
-    GetAclReply,
-    GetAllChildrenNumberReply,
-    GetChildren2Reply,
     GetChildrenReply,
     GetDataReply,
-    GetEphemeralsReply,
     PathRequest,
     PathWatchRequest,
     ReconfigRequest,
-    SaslReply,
     SaslRequest,
     SetAclRequest,
     SetDataRequest,
     SetWatches2Request,
     SetWatchesRequest,
     StatReply,
-    SyncReply,
-    WatcherEvent,
     WatchKindRequest,
     WhoAmIReply,
 )

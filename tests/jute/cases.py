@@ -3,6 +3,17 @@
 from __future__ import annotations
 
 from tests.jute.factory import acl, i4, i8, multi, stat, string, strings, vector
+from tests.jute.wire_records import (
+    DeleteContainerRequest,
+    GetAclReply,
+    GetAllChildrenNumberReply,
+    GetChildren2Reply,
+    GetEphemeralsReply,
+    RequestHeader,
+    SaslReply,
+    SyncReply,
+    WatcherEvent,
+)
 from znoded.jute.fields import Record
 from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest
 from znoded.jute.ops import Op
@@ -18,30 +29,21 @@ from znoded.jute.records import (
     CreateReply,
     CreateRequest,
     CreateTtlRequest,
-    DeleteContainerRequest,
     DeleteRequest,
     EmptyRecord,
     ErrorReply,
-    GetAclReply,
-    GetAllChildrenNumberReply,
-    GetChildren2Reply,
     GetChildrenReply,
     GetDataReply,
-    GetEphemeralsReply,
     PathRequest,
     PathWatchRequest,
     ReconfigRequest,
     ReplyHeader,
-    RequestHeader,
-    SaslReply,
     SaslRequest,
     SetAclRequest,
     SetDataRequest,
     SetWatches2Request,
     SetWatchesRequest,
     StatReply,
-    SyncReply,
-    WatcherEvent,
     WatchKindRequest,
     WhoAmIReply,
 )

@@ -7,6 +7,7 @@ from typing import Any, get_type_hints
 
 from hypothesis import strategies as st
 
+from tests.jute import wire_records
 from znoded.jute import fields, multi, records
 from znoded.jute.fields import Record
 from znoded.jute.ops import Op
@@ -15,7 +16,7 @@ from znoded.jute.stat import Stat
 
 ALL_RECORDS: list[type[Record]] = [
     value
-    for value in (vars(records) | vars(multi)).values()
+    for value in (vars(records) | vars(multi) | vars(wire_records)).values()
     if isinstance(value, type) and issubclass(value, Record) and value is not Record
 ]
 

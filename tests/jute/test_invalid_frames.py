@@ -9,6 +9,7 @@ import pytest
 from tests.jute import factory
 from tests.jute.cases import CASES
 from tests.jute.factory import acl, i4, i8, multi, stat, string, strings, vector
+from tests.jute.wire_records import GetAclReply
 from znoded.jute.fields import Record
 from znoded.jute.frames import FrameSplitter, FrameTooLong
 from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest
@@ -17,7 +18,6 @@ from znoded.jute.records import (
     ConnectRequest,
     ConnectResponse,
     CreateRequest,
-    GetAclReply,
     GetDataReply,
     PathRequest,
     SetAclRequest,

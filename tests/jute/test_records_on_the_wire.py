@@ -8,6 +8,7 @@ from tests.jute.by_op import REPLIES, REQUESTS
 from tests.jute.cases import CASES, OPEN, OPEN_BYTES, PATH
 from tests.jute.factory import i4, i8, multi
 from tests.jute.strategies import ALL_RECORDS
+from tests.jute.wire_records import RequestHeader
 from znoded.jute.fields import Record
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
@@ -19,7 +20,6 @@ from znoded.jute.records import (
     CreateTtlRequest,
     DeleteRequest,
     ReplyHeader,
-    RequestHeader,
     SetAclRequest,
     SetWatchesRequest,
 )

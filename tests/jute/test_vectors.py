@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.jute.wire_records import RequestHeader, WatcherEvent
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record
 from znoded.jute.frames import FrameSplitter, frame
@@ -14,9 +15,7 @@ from znoded.jute.records import (
     ConnectResponse,
     ErrorReply,
     ReplyHeader,
-    RequestHeader,
     StatReply,
-    WatcherEvent,
     WhoAmIReply,
 )
 from znoded.jute.stat import Stat

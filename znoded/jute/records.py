@@ -1,4 +1,4 @@
-"""Every request, reply and notification record of the client protocol (protocol facts 1, 2 and 12).
+"""The records of the client protocol that znoded reads or writes as objects (protocol facts 1, 2 and 12).
 
 Strings are their UTF-8 bytes; None is null. Those of multi and multiRead are in `multi`.
 """
@@ -62,14 +62,6 @@ class ConnectResponse(Record):
 
 
 @record
-class RequestHeader(Record):
-    """Stands before every request. `type` is an Op, or a number that is none."""
-
-    xid: Int
-    type: Int
-
-
-@record
 class ReplyHeader(Record):
     """Stands before every reply and notification; a record follows only if `err` is 0."""
 
@@ -81,15 +73,6 @@ class ReplyHeader(Record):
 @record
 class EmptyRecord(Record):
     """No bytes: the requests and replies that are only a header."""
-
-
-@record
-class WatcherEvent(Record):
-    """A notification. `type` is an EventType, `state` a KeeperState."""
-
-    type: Int
-    state: Int
-    path: UString
 
 
 # ------------------------------------------------------------------------------------------------------------- ACLs
@@ -160,13 +143,6 @@ class DeleteRequest(Record):
 
     path: UString
     version: Int
-
-
-@record
-class DeleteContainerRequest(Record):
-    """deleteContainer, which is internal to a server: a buffer where others have a string."""
-
-    path: Buffer
 
 
 @record
@@ -293,54 +269,10 @@ class GetDataReply(Record):
 
 
 @record
-class GetAclReply(Record):
-    """getACL."""
-
-    acl: Acls
-    stat: StatField
-
-
-@record
 class GetChildrenReply(Record):
     """getChildren: the names of the children, not their paths, in no order."""
 
     children: Strings
-
-
-@record
-class GetChildren2Reply(Record):
-    """getChildren2."""
-
-    children: Strings
-    stat: StatField
-
-
-@record
-class SyncReply(Record):
-    """sync: the path asked for."""
-
-    path: UString
-
-
-@record
-class SaslReply(Record):
-    """sasl: one step of the server's side."""
-
-    token: Buffer
-
-
-@record
-class GetEphemeralsReply(Record):
-    """getEphemerals: full paths, in no order."""
-
-    ephemerals: Strings
-
-
-@record
-class GetAllChildrenNumberReply(Record):
-    """getAllChildrenNumber: the number of all descendants."""
-
-    total_number: Int
 
 
 @record
