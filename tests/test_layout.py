@@ -151,6 +151,23 @@ def test_a_pure_package_touches_nothing_outside_its_arguments() -> None:
     assert not findings([path for path in SOURCES if package_of(path) in PURE_PACKAGES], impurities)
 
 
+#: How a second copy of a shared part would read, and the files that may have that text.
+ONE_OF_EACH = {
+    r"os\.replace\(": {"atomic_file.py", "log_writer.py"},  # the second rotates a log
+    r"x509\.CertificateBuilder": {"certificates.py"},
+    r'f"\[\{[^"]*" if ":" in': {"addresses.py"},
+    r'sendall\((word|b"srvr")': {"word_client.py"},
+    r" (\S+) = min\(2 \* \1,": {"rebalance_plan.py", "watchdog.py"},  # a step size; a program without our imports
+}
+
+
+def test_a_shared_part_has_no_second_copy() -> None:
+    """Use atomic_file, testing.certificates, addresses, word_client or backoff."""
+    texts = [(path.name, path.read_text()) for path in SOURCES]
+    found = {pattern: {name for name, text in texts if re.search(pattern, text)} for pattern in ONE_OF_EACH}
+    assert found == ONE_OF_EACH
+
+
 def test_each_package_has_a_folder_of_tests_and_other_folders_are_listed() -> None:
     def packages_in(folder):
         return {path.parent.name for path in folder.glob("*/*.py")}
