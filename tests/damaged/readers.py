@@ -26,8 +26,8 @@ from tests.migrate.files.histories import ACLS, PATHS, dump, snappy, valid_histo
 from tests.replay.generator import Generator
 from tests.support.pki import PASSWORD, Pki
 from znoded.backup.store import BackupError
+from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
-from znoded.cli.backup.verify import read_backup
 from znoded.cli.znodes.dump_format import BadDump, read_dump
 from znoded.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
@@ -35,8 +35,8 @@ from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn
 from znoded.member.offline_tree import read_stopped
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.files.compression import chunks_of
 from znoded.migrate.files.convert import to_snapshot, to_tree
+from znoded.migrate.files.data_dir import chunks_of
 from znoded.migrate.files.snapshot import Stream, read_snapshot, read_state
 from znoded.migrate.files.txn_log import TxnLog
 from znoded.migrate.live.packets import Kind, PacketReader, encode_packet, encode_sasl

@@ -12,8 +12,8 @@ from tests.interop.java_programs import class_path, compile_java
 from tests.recipes.proxy import Proxy
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
+from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
-from znoded.cli.backup.verify import read_backup
 
 TIMEOUT_MS = 9000
 

@@ -29,8 +29,8 @@ from znoded.migrate.files.convert import to_tree
 from znoded.migrate.live.control import DIGEST_CHECK_S
 from znoded.migrate.live.conversation import TICK_MS
 from znoded.migrate.live.packets import Kind
-from znoded.migrate.live.redaction import HIDDEN
 from znoded.migrate.live.routes import Migration
+from znoded.migrate.live.status import HIDDEN
 from znoded.tree.acl import OPEN_ACL, redacted
 from znoded.tree.migration.state import Phase
 from znoded.tree.znode import stat_of

@@ -12,7 +12,7 @@ from tests.migrate.files.histories import ACLS, PATHS, dump, snappy, valid_histo
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import decode_txn
 from znoded.migrate.errors import Corrupt, MigrationError
-from znoded.migrate.files.compression import chunks_of
+from znoded.migrate.files.data_dir import chunks_of
 from znoded.migrate.files.snapshot import read_snapshot
 from znoded.migrate.files.state import ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog

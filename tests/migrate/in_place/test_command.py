@@ -21,12 +21,11 @@ from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.cli.migrate.client import MigrationClient
 from znoded.command import main
 from znoded.migrate.errors import RequestFailed
-from znoded.migrate.in_place.edits import with_private_port, without_client_ports
 from znoded.migrate.in_place.failure import frozen_text
 from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
-from znoded.migrate.in_place.plan import make_plan
+from znoded.migrate.in_place.plan import make_plan, with_private_port, without_client_ports
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process

@@ -14,9 +14,15 @@ from znoded.config.old_ensemble import read_ensemble
 from znoded.config.zookeeper_data import FENCE
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.data_dir import ZooKeeperDirectory
-from znoded.migrate.in_place.edits import with_private_port, without_client_ports
 from znoded.migrate.in_place.old_files import OldFiles
-from znoded.migrate.in_place.plan import check_unedited, host_of, make_plan, member_numbers
+from znoded.migrate.in_place.plan import (
+    check_unedited,
+    host_of,
+    make_plan,
+    member_numbers,
+    with_private_port,
+    without_client_ports,
+)
 from znoded.migrate.in_place.ports import candidates, port_count
 from znoded.migrate.in_place.work_dir import WorkDir
 

@@ -38,7 +38,7 @@ def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | Non
     """
     if verify:
         require_posix("znoded backup --verify")
-        from znoded.cli.backup.verify import verify_backup
+        from znoded.cli.backup.restore import verify_backup
 
         verify_backup(BackupSource(file, identity, s3_endpoint))
         return

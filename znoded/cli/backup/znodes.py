@@ -9,9 +9,8 @@ import click
 from kazoo.security import ACL, Id
 
 from znoded.backup.store import BackupError
-from znoded.cli.backup.restore import seed_from_directory
+from znoded.cli.backup.restore import read_backup, seed_from_directory
 from znoded.cli.backup.source import BackupSource, is_data_directory
-from znoded.cli.backup.verify import read_backup
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm

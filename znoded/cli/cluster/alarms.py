@@ -78,7 +78,7 @@ def compare(first: str, second: str, identity: str | None, s3_endpoint: str | No
 
 
 def _read(source: BackupSource) -> State:
-    from znoded.cli.backup.verify import read_backup  # these load the storage, which Windows cannot
+    from znoded.cli.backup.restore import read_backup  # these load the storage, which Windows cannot
     from znoded.member.offline_tree import read_stopped
 
     try:

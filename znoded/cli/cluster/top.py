@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import select
+import sys
 import threading
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any
@@ -14,9 +16,11 @@ from urllib.parse import urlencode
 
 import click
 from rich.cells import cell_len
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
 
 from znoded.cli.cluster.cluster_view import required
-from znoded.cli.cluster.screen import Line, full_screen
 from znoded.cli.connection.admin_client import (
     TIMEOUT_S,
     AdminClient,
@@ -212,3 +216,75 @@ def _aligned(table: list[list[Any]]) -> list[str]:
         ).rstrip()
         for row in cells
     ]
+
+
+# ---- the full-screen view, which leaves the terminal as it was found
+
+#: A line, and whether it is a heading.
+Line = tuple[str, bool]
+
+
+class Screen:
+    """Shows lines as text, cut to the terminal's size."""
+
+    def __init__(self, live: Live, next_key: Callable[[float], str]) -> None:
+        self._live = live
+        #: Waits at most so many seconds for a key. Empty if none came.
+        self.next_key = next_key
+        self._shown: object = None
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """Columns and lines."""
+        return self._live.console.size
+
+    def show(self, lines: Sequence[Line]) -> None:
+        """It draws only if the lines or the size have changed."""
+        if self._shown != (lines, self.size):
+            self._shown = lines, self.size
+            text = Text(no_wrap=True, overflow="crop")
+            for line, is_heading in lines:
+                text.append(printable(line) + "\n", "bold" if is_heading else "")
+            self._live.update(text, refresh=True)
+
+
+@contextmanager
+def full_screen() -> Iterator[Screen]:
+    """The terminal's alternate screen."""
+    with _keys() as next_key, Live(console=Console(), screen=True, auto_refresh=False) as live:
+        yield Screen(live, next_key)
+
+
+def _no_key(timeout_s: float) -> str:
+    time.sleep(timeout_s)
+    return ""
+
+
+@contextmanager
+def _keys() -> Iterator[Callable[[float], str]]:
+    """Keys come one by one, without echo. Ctrl-Z is off: it would leave the shell on this screen."""
+    if sys.platform == "win32" or sys.stdin is None or not sys.stdin.isatty():
+        yield _no_key
+        return
+    import termios
+    import tty
+
+    terminal = sys.stdin.fileno()
+
+    def next_key(timeout_s: float) -> str:
+        if not select.select([terminal], [], [], timeout_s)[0]:
+            return ""
+        if not (key := os.read(terminal, 1)):
+            raise KeyboardInterrupt  # the terminal has gone
+        return key.decode(errors="ignore")
+
+    before = termios.tcgetattr(terminal)
+    try:
+        tty.setcbreak(terminal)
+        mode = termios.tcgetattr(terminal)
+        mode[-1][termios.VSUSP] = os.fpathconf(terminal, "PC_VDISABLE")
+        termios.tcsetattr(terminal, termios.TCSANOW, mode)
+        yield next_key
+    finally:
+        with suppress(termios.error):
+            termios.tcsetattr(terminal, termios.TCSAFLUSH, before)

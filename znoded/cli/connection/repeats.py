@@ -1,4 +1,4 @@
-"""Keeps a long series of requests going across lost connections, as when a member restarts."""
+"""A long series of requests: it goes on across lost connections, in transactions that fit the timeout."""
 
 from __future__ import annotations
 
@@ -82,3 +82,28 @@ def when_available(connection: Connection, ask: Callable[[], T]) -> T:
             if error.status != HTTPStatus.SERVICE_UNAVAILABLE or time.monotonic() >= deadline_s:
                 raise
         time.sleep(0.1)
+
+
+# ---- the size of transactions
+
+#: A rate may delay a transaction for the size of the one before it, so the size overshoots by a few doublings.
+TIMEOUT_SHARE = 1 / 20
+
+
+class BatchSize:
+    """The size of a transaction that is answered in time, also under a tenant's rate.
+
+    It starts at one, doubles while batches are quick and halves when one is slow.
+    """
+
+    def __init__(self, largest: int, timeout_s: float) -> None:
+        self.size = 1
+        self._largest = largest
+        self._target_s = timeout_s * TIMEOUT_SHARE
+        self._start_s = time.monotonic()
+
+    def adjust(self) -> None:
+        """Call it after each batch."""
+        start_s, self._start_s = self._start_s, time.monotonic()
+        is_quick = self._start_s - start_s < self._target_s
+        self.size = max(min(self.size * 2 if is_quick else self.size // 2, self._largest), 1)

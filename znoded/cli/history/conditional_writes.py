@@ -15,9 +15,8 @@ from typing import NamedTuple
 import click
 from kazoo import exceptions
 
-from znoded.cli.connection.batch_size import BatchSize
 from znoded.cli.connection.kazoo_requests import multi
-from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
+from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize, wait_for_reconnect
 from znoded.cli.connection.zk_client import CONNECTION_LOST, about, failure
 from znoded.cli.history.access_rights import stored_acl, without_hashes
 from znoded.cli.output import printable

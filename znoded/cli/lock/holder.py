@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import math
+import os
+import select
+import signal
+import subprocess
 import sys
+import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import click
 
 from znoded.cli.connection.zk_client import Connection, about
-from znoded.cli.lock import holder_process, leased_command, watchdog
+from znoded.cli.lock import holder_process, watchdog
 from znoded.recipes import (
     AcquireCancelled,
     AcquireTimeout,
@@ -21,8 +27,130 @@ from znoded.recipes import (
     SessionTimeoutUnknown,
     Standing,
 )
+from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
+
+#: The shares of the session timeout that are left at SIGTERM and at SIGKILL. A follower of ZooKeeper that is cut off
+#: may not have reported the last confirmation to its leader, so SIGKILL must be in time for the one before.
+TERM_SHARE, KILL_SHARE = 0.4, 1 / CONFIRMATIONS
+#: How often in a session timeout the watchdog gets its deadlines.
+RENEWALS = 40
+
+CUT_OFF = "the cluster did not confirm the lock in time"
+LOST = "the lock was lost (its znode was deleted, or its session ended)"
+NO_WATCHDOG = "the watchdog process was killed"
+
+
+class CommandStopped(Exception):
+    """The command was stopped, or not started, for the reason in the message."""
+
+
+class LeasedCommand:
+    """`run` is called once, in a process without other children. The other methods may be called by any thread."""
+
+    def __init__(self, command: Sequence[str], caller: holder_process.Caller) -> None:
+        self._command = command
+        self._caller = caller
+        self._mutex = threading.Lock()
+        self._orders: int | None = None
+        self._watchdog: subprocess.Popen[bytes] | None = None
+        self._reason: str | None = None
+        #: The signal that came before the start, which is then given up.
+        self.early_signal = 0
+        self.has_stopped_daemon = False
+
+    def run(self, lease: Lease) -> int:
+        """The exit status as a shell reports it. Raises CommandStopped. Either way, all its processes are gone."""
+        with self._mutex:
+            if self.early_signal:
+                return watchdog.SIGNALLED + self.early_signal
+            if self._reason:
+                raise CommandStopped(self._reason)
+            reports = self._start(lease.token)
+        try:
+            self._caller.step_aside()
+            report = self._renew_until_over(lease, reports)
+        finally:
+            self.kill(NO_WATCHDOG)
+        if not report or report[0] == watchdog.Report.STOPPED:
+            raise CommandStopped(CUT_OFF if report else self._reason)
+        self.has_stopped_daemon = report[0] == watchdog.Report.STOPPED_DAEMON
+        return report[1]
+
+    def send_signal(self, number: int, is_from_terminal: bool) -> None:
+        """Pass a signal on to the command."""
+        with self._mutex:
+            if self._watchdog:
+                self._order(number, is_from_terminal, 0, 0)
+            elif number != signal.SIGWINCH:
+                self.early_signal = number
+
+    def stop(self) -> None:
+        """Have the watchdog terminate the command, or give up the start."""
+        with self._mutex:
+            self.early_signal = self.early_signal or signal.SIGTERM
+            self._close_orders()
+
+    def kill(self, reason: str) -> None:
+        """Kill the watchdog and the command, and return when they are gone."""
+        with self._mutex:
+            self._reason = self._reason or reason
+            if self._watchdog:
+                self._watchdog.kill()  # at once, and with it the command's process group
+                watchdog.kill_descendants()
+                self._watchdog.wait()
+                self._close_orders()
+
+    def _start(self, token: int) -> int:
+        """Returns the pipe on which the watchdog reports."""
+        watchdog.restore_locale()
+        watchdog.adopt_orphans(True)
+        (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
+        os.set_blocking(orders, False)
+        theirs = their_orders, their_reports
+        numbers = *theirs, self._caller.group, sum(1 << each for each in self._caller.blocked)
+        self._watchdog = subprocess.Popen(
+            [sys.executable, "-I", "-S", watchdog.__file__, *map(str, numbers), *self._command],
+            env={**os.environ, "ZNODED_TOKEN": str(token)},
+            pass_fds=(*self._caller.descriptors, *theirs),
+            process_group=0,
+        )
+        self._orders = orders
+        for pipe in theirs:
+            os.close(pipe)
+        return reports
+
+    def _renew_until_over(self, lease: Lease, reports: int) -> bytes:
+        """The watchdog's last report; empty if it was killed."""
+        poll = select.poll()
+        poll.register(reports, select.POLLIN)
+        kill_s = None
+        while True:
+            now_s = watchdog.now_s()
+            remaining_s, timeout_s = lease.remaining_s, lease.session_timeout_s
+            if kill_s is not None and now_s >= kill_s:  # the watchdog may be stopped
+                self.kill(CUT_OFF)
+            elif remaining_s:
+                term_s, kill_s = (now_s + remaining_s - share * timeout_s for share in (TERM_SHARE, KILL_SHARE))
+                with self._mutex:
+                    self._order(0, False, term_s, kill_s)
+            if poll.poll(1000 * timeout_s / RENEWALS):
+                report = os.read(reports, 2)
+                if not report or report[0] != watchdog.Report.IN_BACKGROUND:
+                    return report
+                self._caller.detach(report[1])
+
+    def _close_orders(self) -> None:
+        if self._orders is not None:
+            os.close(self._orders)
+            self._orders = None
+
+    def _order(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
+        if self._orders is not None:
+            with suppress(BlockingIOError, BrokenPipeError):
+                os.write(self._orders, watchdog.ORDER.pack(number, is_from_terminal, term_s, kill_s))
+
 
 Outcome = holder_process.Outcome
 NOT_ACQUIRED, STOPPED = 75, 76
@@ -47,12 +175,12 @@ class LockHolder:
         )
 
     def _hold(self, command: Sequence[str], caller: holder_process.Caller) -> Outcome:
-        leased = leased_command.LeasedCommand(command, caller)
+        leased = LeasedCommand(command, caller)
         fenced: FencedLock | None = None
 
         def on_standing(_lease: Lease, standing: Standing) -> None:
             if standing is Standing.LOST:  # the lease gives up its other znodes only after this returns
-                leased.kill(leased_command.LOST)
+                leased.kill(LOST)
 
         def stop_waiting() -> None:
             if fenced is None:  # still connecting, so there is nothing to clean up
@@ -92,7 +220,7 @@ class LockHolder:
                 return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
             except SessionTimeoutUnknown as error:
                 raise click.ClickException(f"{self.path}: {error}") from error
-            except leased_command.CommandStopped as error:
+            except CommandStopped as error:
                 return self._stopped(str(error))
         note = f"{self.path}: the command left a daemon, which was stopped before the lock was released"
         return Outcome(status, note if leased.has_stopped_daemon else "")
@@ -110,3 +238,6 @@ class LockHolder:
 
     def _stopped(self, reason: str) -> Outcome:
         return Outcome(STOPPED, f"{self.path}: {reason}; the command was stopped")
+
+
+# ---- the command, which runs only while the lease is certain: the holder's side of the watchdog

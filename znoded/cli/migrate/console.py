@@ -23,9 +23,9 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import start
 from znoded.migrate.in_place.failure import failure_text
 from znoded.migrate.in_place.interface import Options
+from znoded.migrate.in_place.peers import round_trips_s
 from znoded.migrate.in_place.plan import Plan, address_of, work_dir_of
 from znoded.migrate.in_place.ports import port_count
-from znoded.migrate.in_place.round_trip import round_trips_s
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 

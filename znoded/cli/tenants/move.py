@@ -25,8 +25,8 @@ from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
-from znoded.cli.tenants.name import name_argument
 from znoded.tree.moves.state import Phase
+from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 
 #: Longer than a member waits for a read and then for the commit.
 ANSWER_TIMEOUT_S = 20.0
@@ -38,6 +38,19 @@ POLL_S = 0.25
 ABORT_TARGET_TIMEOUT_S = 5.0
 _TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 _UNFINISHED = "A move that has begun stays as it is: run the same command to resume it, or add --abort"
+
+
+def _checked_name(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
+    name = text.strip("/")
+    try:
+        parse_policy(name.encode(errors="surrogatepass"), b"")
+    except InvalidPolicy as error:
+        raise click.ClickException(str(error)) from None
+    return name
+
+
+#: The argument NAME of `znoded tenant`'s subcommands.
+name_argument = click.argument("name", callback=_checked_name)
 
 
 class AdminCell:

@@ -18,8 +18,7 @@ from znoded.cli.connection.admin_client import admin_address_flags, admin_client
 from znoded.cli.connection.move_notices import described, is_notice
 from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, pipelined
 from znoded.cli.output import json_option, print_json, print_line, print_table, printable, warn
-from znoded.cli.tenants.move import forget, move
-from znoded.cli.tenants.name import name_argument
+from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.input_files import decode as decode_text
 from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.tenants import state

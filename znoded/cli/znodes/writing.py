@@ -13,8 +13,7 @@ import click
 from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import KazooState
 
-from znoded.cli.connection.batch_size import BatchSize
-from znoded.cli.connection.repeats import repeated, wait_for_reconnect
+from znoded.cli.connection.repeats import BatchSize, repeated, wait_for_reconnect
 from znoded.cli.connection.zk_client import (
     Command,
     Connection,

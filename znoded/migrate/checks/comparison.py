@@ -10,13 +10,14 @@ import secrets
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from znoded.backoff import Backoff
+from znoded.config import Config
 from znoded.config.old_ensemble import OldServer
 from znoded.jute.primitives import JuteError
 from znoded.migrate.checks.differences import Difference, Kind, differences
@@ -24,13 +25,13 @@ from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.checks.tree_walk import TreeWalk
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import stored_node, tree_digest
+from znoded.migrate.files.findings import findings
 from znoded.migrate.files.state import STAT_AT, STORED_STAT, node_digest
 from znoded.migrate.live.conversation import REFUSED, Conversation
 from znoded.migrate.live.follower import NONCE_BYTES, Connect, Follower, Offload
 from znoded.migrate.live.link import Link
-from znoded.migrate.live.resync import Dump, Resync, tree_of
+from znoded.migrate.live.resync import Dump, Resync, copy_of, tree_of
 from znoded.migrate.live.rounds import Rounds
-from znoded.migrate.live.tree_copy import copy_of
 from znoded.net.reactor.interface import Reactor
 from znoded.tree.migration.state import Phase
 from znoded.tree.tree import Tree
@@ -296,3 +297,27 @@ def _gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts,
             their_node = node[:STAT_AT] + STORED_STAT.pack(*before, creates, aversion, owner, pzxid)
             gap -= node_digest(path, their_node) - node_digest(path, node)
     return gap % (1 << 64)
+
+
+# ---- the verdict
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """Whether the cluster can take ZooKeeper's place. `problems` block the cutover, `notes` do not.
+
+    `digest` is "equal", "different" or "unknown".
+    """
+
+    zxid: int
+    znodes: int
+    digest: str
+    problems: list[Problem]
+    notes: list[str]
+    rehearsal: dict[str, Any] = field(default_factory=dict)
+
+
+def verify(tree: Tree, compared: Outcome, config: Config) -> Verdict:
+    """Add the findings about the data to a comparison. It walks the tree, so it runs on a copy, in a thread."""
+    problems = compared.problems + findings(tree, config)
+    return Verdict(tree.zxid, len(tree.nodes), compared.digest, problems, compared.notes)

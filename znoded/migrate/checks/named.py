@@ -1,7 +1,7 @@
 """The named checks of a live migration: which steps each one guards, and what an operator's waivers leave. No I/O.
 
 Whatever can block a step is a `Problem` of one `Check`. `status.problems_of` finds those of the cluster and the old
-servers, `verify.verify` those of the data and the settings. A step judges all of them before it proposes anything.
+servers, `comparison.verify` those of the data and the settings. A step judges all of them before it proposes anything.
 """
 
 from __future__ import annotations

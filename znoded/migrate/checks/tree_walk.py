@@ -22,7 +22,7 @@ from znoded.jute.records import (
     ReplyHeader,
 )
 from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
-from znoded.migrate.live.tree_copy import copy_of
+from znoded.migrate.live.resync import copy_of
 from znoded.tree.acl import OPEN_ACL, Acls, redacted
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG

@@ -9,14 +9,17 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from heapq import nsmallest
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from znoded.access.viewer import Viewer
+from znoded.config.old_ensemble import OldServer
 from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
 from znoded.net.reactor.interface import Reactor, wall_ms
@@ -24,7 +27,8 @@ from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE
-from znoded.tree.sessions import AT_A_PROXY, attach_member
+from znoded.tree.sessions import AT_A_PROXY, attach_member, split_id
+from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
 
 #: Each question is a txn at ZooKeeper, so no more sessions than this are asked about at a time.
@@ -122,3 +126,49 @@ class Whereabouts:
             link.ask_owner(each, partial(answered, each))
         await complete.addTimeout(ZOOKEEPER_S, self._reactor).addErrback(lambda _timeout: None)
         return [each for each, has_moved in answers.items() if not has_moved]
+
+
+# ---- those sessions, described for the operator
+
+STRAGGLERS_SHOWN, EPHEMERALS_SHOWN = 100, 5
+
+
+@dataclass(frozen=True, slots=True)
+class Straggler:
+    """A session that blocks the cutover, with what helps to find its client. An unknown text is empty."""
+
+    session: str
+    #: The client's address: at the old server if that tells it, else the last one at the cluster.
+    address: str
+    #: The old client address at which it is connected.
+    connected_at: str
+    #: The `server.N` that opened the session.
+    opened_at: str
+    timeout_ms: int
+    ephemerals_count: int
+    ephemerals: list[str]
+
+
+def stragglers_of(
+    tree: Tree, strays: Strays, clients: Mapping[int, tuple[str, str]], servers: Iterable[OldServer], viewer: Viewer
+) -> list[Straggler]:
+    """The stragglers, owners of ephemerals first. `clients` are as from `OldPorts.clients_at`."""
+    openers = {each.number % 256: f"server.{each.number} ({each.peer.rpartition(':')[0]})" for each in servers}
+    sessions = [tree.sessions[each] for each in strays.sessions if each in tree.sessions]
+    found = []
+    for session in nsmallest(STRAGGLERS_SHOWN, sessions, key=lambda each: (not each.ephemerals, each.id)):
+        address, server = clients.get(session.id, (strays.addresses.get(session.id, ""), ""))
+        owned = session.ephemerals or ()
+        visible = (path for path in nsmallest(EPHEMERALS_SHOWN, owned) if viewer.may_find(tree, path))
+        found.append(
+            Straggler(
+                f"{session.id % (1 << 64):#x}",
+                address,
+                server,
+                openers.get(split_id(session.id)[0], ""),
+                session.timeout_ms,
+                len(owned),
+                [path.decode(errors="replace") for path in visible],
+            )
+        )
+    return found

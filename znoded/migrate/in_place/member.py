@@ -19,12 +19,12 @@ from znoded.access.operator import TOKEN_BYTES, TOKEN_FILE
 from znoded.jute.primitives import Reader
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.handover import PORTS_TAKEN
 from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.log_writer import ROTATE_BYTES
 from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan
+from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file

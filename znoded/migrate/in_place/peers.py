@@ -1,11 +1,17 @@
-"""The commands on the other machines, as one `znoded migrate run` sees them."""
+"""The other machines of the ensemble: their `znoded migrate run`, and the round trip to them."""
 
 from __future__ import annotations
 
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+
+from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.plan import Plan
-from znoded.migrate.in_place.ports import candidates
+from znoded.migrate.in_place.ports import LOOPBACK, candidates
 
 
 class Peers:
@@ -37,3 +43,38 @@ class Peers:
         rivals = [server for server in self.others if (answer := self.ask(server)) and answer.claims_restart]
         self.claims_restart = all(server > self._plan.server for server in rivals)
         return rivals
+
+
+# ---- the round trip, measured before anything of znoded runs there
+
+ATTEMPTS = 5
+TIMEOUT_S = 1.0
+
+
+def round_trips_s(plan: Plan) -> dict[int, float | None]:
+    """The round trip by the id of each other server; None if its machine does not answer."""
+    others = [server for server in plan.servers if server != plan.server]
+    with ThreadPoolExecutor() as pool:
+        return dict(zip(others, pool.map(partial(_round_trip_s, plan), others), strict=True))
+
+
+def _round_trip_s(plan: Plan, server: int) -> float | None:
+    """The quorum port is tried only if a firewall drops the other, because ZooKeeper's leader logs the connection."""
+    host = (plan.offer.host_of(server) or LOOPBACK).strip("[]")
+    rendezvous_port = candidates(plan.first_port, plan.servers, server)[0].rendezvous
+    with suppress(OSError, UnicodeError):
+        for port in (rendezvous_port, server_line(plan.offer.lines[str(server)]).port):
+            for family, _, _, _, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+                with suppress(OSError):
+                    return min(_connect_s(family, address) for _ in range(ATTEMPTS))
+    return None
+
+
+def _connect_s(family: int, address: tuple[object, ...]) -> float:
+    """A refusal takes one round trip, as a connection does. Raises OSError."""
+    with socket.socket(family) as connection:
+        connection.settimeout(TIMEOUT_S)
+        began_s = time.perf_counter()
+        with suppress(ConnectionRefusedError):
+            connection.connect(address)
+        return time.perf_counter() - began_s

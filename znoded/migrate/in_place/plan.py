@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -23,8 +23,7 @@ from znoded.config.zoo_cfg.servers import WILDCARDS, server_line
 from znoded.config.zoo_cfg.translation import Translation
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.in_place.edits import CLIENT_PORT_KEYS, DISABLED, LOOPBACK, with_private_port, without_client_ports
-from znoded.migrate.in_place.ports import Ports, candidates, first_free, port_count
+from znoded.migrate.in_place.ports import LOOPBACK, Ports, candidates, first_free, port_count
 from znoded.migrate.in_place.rendezvous import Offer
 from znoded.status.process import release_text
 from znoded.volume import contents_of
@@ -345,3 +344,51 @@ def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
     secure = [address_of(each.secure, host_of(server, offers)) for server, each in offers.items() if each.secure]
     migrate = {"zoo_cfg": str(plan.ensemble_dir / "zoo.cfg"), "client_addresses": sorted(secure), "in_place": True}
     return parse(plan.table, {"cluster.members": members, "migrate": migrate}, source=plan.config_path)
+
+
+# ---- the edit that takes the client ports out of ZooKeeper's files, and keeps all other bytes
+
+CLIENT_PORT_KEYS = ("clientPort", "clientPortAddress", "secureClientPort", "secureClientPortAddress")
+DISABLED = "# znoded migrate run: "
+_LINE = re.compile(r"[^\r\n]+")
+
+
+def without_client_ports(content: bytes, server: int, keys: Collection[str] = CLIENT_PORT_KEYS) -> bytes:
+    """A zoo.cfg or a dynamic file with `keys` commented out, and without the client address in the line of `server`."""
+    text = content.decode("latin-1")
+    pieces = []
+    for entry in javaproperties.parse(text):
+        if isinstance(entry, javaproperties.KeyValue):
+            key = entry.key.strip()
+            if key in keys:
+                pieces.append(_disabled(entry.source))
+                continue
+            if re.fullmatch(rf"server\.\+?0*{server}", key) and ";" in entry.value:
+                # A dynamic file takes comments too. Escapes are not needed in a server line.
+                line = f"{key}={entry.value.partition(';')[0].strip()}"
+                pieces.append(_ended(_disabled(entry.source), _newline(text)) + line + _newline(text))
+                continue
+        pieces.append(entry.source)
+    return "".join(pieces).encode("latin-1")
+
+
+def with_private_port(content: bytes, port: int) -> bytes:
+    """A zoo.cfg with a client port that only this machine reaches. 3.4 needs one, and it shows the server's state."""
+    text = content.decode("latin-1")
+    newline = _newline(text)
+    if text.rstrip("\r\n").endswith("\\"):  # it would join the next line
+        text = _ended(text, newline) + newline
+    added = f"clientPortAddress={LOOPBACK}{newline}clientPort={port}{newline}"
+    return (_ended(text, newline) + added).encode("latin-1")
+
+
+def _disabled(source: str) -> str:
+    return _LINE.sub(lambda line: DISABLED + line[0], source)
+
+
+def _newline(text: str) -> str:
+    return found[0] if (found := re.search(r"\r\n?|\n", text)) else "\n"
+
+
+def _ended(text: str, newline: str) -> str:
+    return text if text.endswith(("\r", "\n")) else text + newline

@@ -8,8 +8,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from znoded.migrate.errors import MigrationError
-from znoded.migrate.in_place.edits import LOOPBACK
 
+LOOPBACK = "127.0.0.1"
 FIRST_PORT = 7800
 #: How many sets of ports a server tries.
 ATTEMPTS = 4

@@ -11,8 +11,8 @@ from OpenSSL import SSL
 from znoded.access.tls import settings_of
 from znoded.addresses import Address
 from znoded.config import parse
-from znoded.migrate.in_place.edits import LOOPBACK
 from znoded.migrate.in_place.plan import Plan, address_of
+from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.steps import Listens
 from znoded.net.tls.contexts import make_contexts
 from znoded.status.process import release_text

@@ -15,23 +15,21 @@ from znoded.addresses import host_of
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.migrate.checks.comparison import Comparison
+from znoded.migrate.checks.comparison import Comparison, Verdict, verify
 from znoded.migrate.checks.named import Check, Judgement, Problem, judge
 from znoded.migrate.checks.old_ports import WATCH_S, OldPorts
 from znoded.migrate.checks.probe import Prober
 from znoded.migrate.checks.rehearsal import Result, judge_rehearsal
-from znoded.migrate.checks.stragglers import stragglers_of
 from znoded.migrate.checks.survey import Report, Survey, Surveyed
-from znoded.migrate.checks.verify import Verdict, verify
+from znoded.migrate.checks.whereabouts import stragglers_of
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import export_report, why_not_exportable
 from znoded.migrate.live.follower import Connect, Follower, Offload
 from znoded.migrate.live.old_servers import config_text, retreat_targets
-from znoded.migrate.live.redaction import without_hidden_paths
+from znoded.migrate.live.resync import copy_of
 from znoded.migrate.live.rounds import Rounds
-from znoded.migrate.live.status import Status, problems_of, status_of
-from znoded.migrate.live.tree_copy import copy_of
+from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState

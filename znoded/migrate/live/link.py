@@ -36,8 +36,7 @@ from znoded.migrate.live.packets import (
     encode_sasl,
 )
 from znoded.migrate.live.requests import PLACEHOLDER, Abilities, to_request
-from znoded.migrate.live.resync import Dump, Resync, count_strays, resync
-from znoded.migrate.live.tree_copy import copy_of
+from znoded.migrate.live.resync import Dump, Resync, copy_of, count_strays, resync
 from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands

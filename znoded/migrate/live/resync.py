@@ -7,6 +7,7 @@ A leader sends a snapshot to an observer that was away for long, but also when i
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from copy import copy
 from typing import NamedTuple
 
 from znoded.jute.txns import decode_txn
@@ -109,3 +110,17 @@ def _difference(theirs: Tree, ours: Tree) -> Iterator[bytes]:
 
 def _stored(tree: Tree, path: bytes) -> tuple[object, ...]:
     return tree.nodes[path], tree.acls.get(path), tree.created.get(path, 0), tree.kinds.get(path)
+
+
+# ---- a tree for another thread
+
+
+def copy_of(tree: Tree) -> Tree:
+    """A copy that another thread may read while the reactor goes on.
+
+    Each table is copied in one call of C code. The sets of children and the sessions' fields are not copied."""
+    copied = copy(tree)
+    copied.nodes, copied.acls, copied.kinds = dict(tree.nodes), dict(tree.acls), dict(tree.kinds)
+    copied.created, copied.children_bytes = dict(tree.created), dict(tree.children_bytes)
+    copied.sessions, copied.kept, copied.quotas = dict(tree.sessions), dict(tree.kept), dict(tree.quotas)
+    return copied

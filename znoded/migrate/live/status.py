@@ -1,17 +1,24 @@
-"""Where a migration stands: the next step, and what blocks it. No I/O."""
+"""Where a migration stands: the next step, what blocks it, and which of its paths a caller may see. No I/O."""
 
 from __future__ import annotations
 
+import ast
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Any
 
+from znoded.access.viewer import Viewer
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS, Check, Problem, judge
 from znoded.migrate.checks.old_ports import accepting
 from znoded.migrate.checks.probe import UNIDENTIFIED
-from znoded.migrate.checks.stragglers import Straggler
 from znoded.migrate.checks.survey import Report, Surveyed
+from znoded.migrate.checks.whereabouts import Straggler
 from znoded.migrate.live.old_servers import retreat_targets
+from znoded.tree.acl import SUPER
 from znoded.tree.migration.state import Phase
+from znoded.tree.paths import parent_of
 from znoded.tree.tree import Tree
 
 SESSIONS_SHOWN = 100
@@ -198,3 +205,36 @@ def _link_problem(leader: Report | None) -> str:
 
 def _listed(numbers: list[int]) -> str:
     return ", ".join(map(str, numbers))
+
+
+# ---- hidden paths
+
+HIDDEN = "<hidden path>"
+#: A path is in double quotes only if it has a single one.
+_SHOWN_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
+
+
+def without_hidden_paths(answer: Any, tree: Tree, viewer: Viewer | None) -> Any:
+    """A status or a verdict, as for JSON, without the paths that `viewer` may not find.
+
+    `viewer` is None for a caller whom the client ports would not serve. One verification serves all its callers, and
+    some texts come from other members or from the log. So paths are found in the finished texts, by the quoting that
+    `errors.shown` gives them.
+    """
+    if viewer and SUPER in viewer.identities:
+        return answer
+    if isinstance(answer, dict):
+        return {key: without_hidden_paths(value, tree, viewer) for key, value in answer.items()}
+    if isinstance(answer, list | tuple):
+        return [without_hidden_paths(each, tree, viewer) for each in answer]
+    if isinstance(answer, str):
+        return _SHOWN_PATH.sub(lambda found: found[0] if _may_find(found[0], tree, viewer) else HIDDEN, answer)
+    return answer
+
+
+def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:
+    """Without its parent, nothing tells who could list a znode."""
+    with suppress(SyntaxError, ValueError):  # the text was cut short
+        path = ast.literal_eval(quoted).encode()
+        return viewer is not None and parent_of(path) in tree.nodes and viewer.may_find(tree, path)
+    return False
