@@ -28,11 +28,11 @@ from tests.simulation.tenants import has_tenant
 from tests.simulation.world import Process
 from tests.tenants.moves.cells import SUPER, MemoryCell, Report
 from tests.zab_raft.core.history import require
-from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads
 from znoded.tenants import routes as tenant_moves
+from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
 from znoded.tree.moves import commands
 from znoded.tree.moves.state import Phase, decode_sessions
 from znoded.tree.tree import Tree

@@ -10,8 +10,8 @@ from tests.simulation.moves import has_moves
 from tests.simulation.planted_in_proxies import Plant
 from tests.simulation.settings import has_own_settings
 from tests.simulation.tenants import has_rates, has_tenant
-from znoded.cli.tenants.mover import Mover
 from znoded.server.sessions.leases import Leases, SilenceTimer
+from znoded.tenants.mover import Mover
 from znoded.tenants.throttle import GRANTED_ONCE, Throttle
 from znoded.tree import keyspace, quota, tree
 from znoded.tree.moves import commands

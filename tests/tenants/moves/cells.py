@@ -11,9 +11,9 @@ from twisted.internet.defer import ensureDeferred
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse, b64
 from znoded.api.site import ApiSite
-from znoded.cli.tenants.mover import Aborter, Mover, StepRefused
 from znoded.daemon.server import api_backend
 from znoded.http.reads import Reads
+from znoded.tenants.mover import Aborter, Mover, StepRefused
 from znoded.tenants.routes import Moves
 from znoded.tree.moves.state import Placement, tenant_of
 from znoded.tree.tables import take_everything

@@ -20,7 +20,7 @@ from tests.tenants.moves.processes import AUTH, TOML, sides, url
 from tests.upgrade.workload import dump
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.tenants.move import AdminCell
-from znoded.cli.tenants.mover import Mover
+from znoded.tenants.mover import Mover
 
 pytestmark = pytest.mark.slow
 

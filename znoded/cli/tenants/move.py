@@ -24,7 +24,7 @@ from znoded.cli.output import counted, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.cli.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
+from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 
