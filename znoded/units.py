@@ -1,4 +1,4 @@
-"""Durations and sizes as people write them, such as `1h30m` and `2GiB`."""
+"""Durations, sizes and counts as people write them, such as `1h30m`, `2GiB` and `2 znodes`."""
 
 from __future__ import annotations
 
@@ -35,6 +35,11 @@ def size_bytes(text: str) -> int | None:
     if not match or match[3].lower() not in _BYTES:
         return None
     return -(-_billionths(match[1], match[2] or "") * _BYTES[match[3].lower()] // _BILLION)
+
+
+def counted(count: int, noun: str) -> str:
+    """`1 znode`, `2 znodes`."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _billionths(whole: str, fraction: str) -> int:

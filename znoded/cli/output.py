@@ -168,8 +168,3 @@ def time_text(time_ms: int) -> str:
 def session_text(session_id: int) -> str | None:
     """A session id as the logs show it; None for 0, which is no session."""
     return f"0x{session_id & (1 << 64) - 1:x}" if session_id else None
-
-
-def counted(count: int, noun: str) -> str:
-    """`1 znode`, `2 znodes`."""
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

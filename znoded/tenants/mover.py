@@ -1,4 +1,4 @@
-"""The order of a move's steps. Nothing is kept here: the next step follows from the records of the two cells.
+"""The order of a move's steps. It keeps no state: the next step follows from the records of the two clusters.
 
     source: freeze                      release, drain              purge
     target:         receive, load, verify               activate
@@ -13,35 +13,33 @@ import base64
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
-import click
-
-from znoded.cli.output import counted
 from znoded.tree.moves.copy import ITEM_BYTES_MOST
 from znoded.tree.moves.state import Phase, Placement
+from znoded.units import counted
 
 _RESUME = "run the same command without --abort to finish it"
 _FORCE = "if that cluster is gone for good, or was replaced by a restore, use --abort --force"
 
 
-class MoveFailed(click.ClickException):
-    """The message says where the tenant is, and what to do."""
+class MoveFailed(Exception):
+    """A move or an abort failed. The message says where the tenant is, and what to do."""
 
 
 class StepRefused(MoveFailed):
-    """A cell did not take a step."""
+    """A cluster did not take a step."""
 
 
 class Unreachable(MoveFailed):
-    """A cell gave no answer. The step may still take effect."""
+    """A cluster gave no answer. The step may still take effect."""
 
 
-class Cell(Protocol):
-    """The routes of `admin.tenant_moves` at one member."""
+class Cluster(Protocol):
+    """The routes of `tenants/routes.py` at one member of a cluster."""
 
     url: str
 
     def call(self, route: str, **fields: object) -> Any:
-        """Raises StepRefused, Unreachable or another ClickException."""
+        """The response of a route. Raises StepRefused, Unreachable or another MoveFailed."""
 
 
 class Progress(Protocol):
@@ -52,11 +50,11 @@ class Progress(Protocol):
     def copied(self, done: int, total: int) -> None: ...
 
     def waiting(self, text: str) -> None:
-        """Also lets some time pass."""
+        """Say what the move waits for, and let some time pass."""
 
 
 class View(NamedTuple):
-    """The answer of the route `status`."""
+    """The response of the route `status`. `cell` is the cluster's id."""
 
     cell: str
     obstacle: str
@@ -66,26 +64,30 @@ class View(NamedTuple):
     zxid: int
     lead: int
     room_bytes: int
-    #: The cell was restored or recovered after the move began, so it may have lost later steps.
+    #: The cluster was restored or recovered after the move began, so it may have lost later steps.
     is_restored: bool
 
 
-def view_of(cell: Cell, name: str) -> View:
-    """A linearizable read of what a cell knows of a tenant."""
-    told = cell.call("status", name=name)
-    told["placement"] = Placement.of_json(told["placement"])
-    return View(*(told[key] for key in View._fields))
+def view_of(cluster: Cluster, name: str) -> View:
+    """A linearizable read of what a cluster knows of a tenant."""
+    response = cluster.call("status", name=name)
+    response["placement"] = Placement.of_json(response["placement"])
+    return View(*(response[key] for key in View._fields))
 
 
-def take_step(cell: Cell, route: str, name: str, placement: Placement, **fields: object) -> Any:
-    """A request that holds only for this record."""
-    return cell.call(route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields})
+def take_step(cluster: Cluster, route: str, name: str, placement: Placement, **fields: object) -> Any:
+    """Send a request that the cluster accepts only while `placement` is its record."""
+    return cluster.call(
+        route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields}
+    )
 
 
 class Mover:
     """Moves one tenant, or resumes its move. `new_id` makes the id of a new move, above 0."""
 
-    def __init__(self, name: str, source: Cell, target: Cell, progress: Progress, new_id: Callable[[], int]) -> None:
+    def __init__(
+        self, name: str, source: Cluster, target: Cluster, progress: Progress, new_id: Callable[[], int]
+    ) -> None:
         self._name = name
         self._source, self._target = source, target
         self._progress = progress
@@ -93,7 +95,7 @@ class Mover:
         self._checksum = ""
 
     def run(self) -> tuple[Placement, Placement]:
-        """Returns the last records of the source and the target. Raises MoveFailed."""
+        """Finish the move. Returns the last records of the source and the target. Raises MoveFailed."""
         source, target = self._look()
         if source.cell == target.cell:
             raise MoveFailed(f"{self._source.url} and {self._target.url} are the same cluster")
@@ -128,11 +130,11 @@ class Mover:
         Aborter(self._name, self._source, self._target, self._progress).run(move_id)
 
     def _give_up(self, placement: Placement, refusal: StepRefused) -> MoveFailed:
-        """A tenant is not left frozen for a move that cannot succeed."""
+        """Abort a move that cannot succeed, so that its tenant is not left frozen. Returns the error to raise."""
         if placement.phase is not Phase.FROZEN:
             return refusal
         self._abort(placement.move_id)
-        return MoveFailed(f"{refusal.message}. The move was aborted; {self._name} stays at {self._source.url}")
+        return MoveFailed(f"{refusal}. The move was aborted; {self._name} stays at {self._source.url}")
 
     # ---- the beginning
 
@@ -176,11 +178,11 @@ class Mover:
         return source, target
 
     def _check(self, source: View, target: View) -> None:
-        """All that can be known to fail, before anything is frozen."""
+        """Refuse a move that is known to fail, before anything is frozen."""
         name, url = self._name, self._target.url
-        for cell, view in (self._source, source), (self._target, target):
+        for cluster, view in (self._source, source), (self._target, target):
             if view.obstacle:
-                raise MoveFailed(f"the cluster at {cell.url} cannot take part in a move: {view.obstacle}")
+                raise MoveFailed(f"the cluster at {cluster.url} cannot take part in a move: {view.obstacle}")
         if not source.has_policy and target.has_policy:
             raise MoveFailed(f"{name} is at {url}, not at {self._source.url}; are --from and --to swapped?")
         if not source.has_policy:
@@ -240,8 +242,8 @@ class Mover:
             piece = take_step(self._source, "piece", self._name, here, number=there.loaded)
             if not piece["znodes"]:
                 raise StepRefused(f"{self._source.url} has fewer znodes than it announced")
-            told = take_step(self._target, "load", self._name, there, number=there.loaded, payload=piece["payload"])
-            there = there._replace(loaded=told["placement"]["loaded"])
+            response = take_step(self._target, "load", self._name, there, number=there.loaded, payload=piece["payload"])
+            there = there._replace(loaded=response["placement"]["loaded"])
         self._progress.copied(there.total, there.total)
 
     def _switch(self, here: Placement, there: Placement) -> None:
@@ -280,10 +282,10 @@ class Mover:
 
 
 class Aborter:
-    """Takes a move back. Either cell may be None, or not answer, where the other's record is enough."""
+    """Takes a move back. Either cluster may be None, or not answer, where the other's record is enough."""
 
     def __init__(
-        self, name: str, source: Cell | None, target: Cell | None, progress: Progress, is_forced: bool = False
+        self, name: str, source: Cluster | None, target: Cluster | None, progress: Progress, is_forced: bool = False
     ) -> None:
         self._name = name
         self._source, self._target = source, target
@@ -321,7 +323,7 @@ class Aborter:
         return view_of(self._source, self._name), None
 
     def _next_step(self, source: View | None, target: View | None, move_id: int) -> bool:
-        """Whether there was anything left to do."""
+        """Take one step of the abort. Returns False if none was left."""
         if source is not None and source.placement.move_id == move_id and not source.placement.is_aborted:
             if source.placement.phase is Phase.FROZEN or source.placement.has_left:
                 self._take_back(source, target)
@@ -374,7 +376,7 @@ class Aborter:
         self.discarded = there
 
 
-def _look(name: str, source: Cell, target: Cell) -> tuple[View, View]:
+def _look(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
     """Two views that held at the same moment: a record never returns to an earlier value."""
     before = view_of(source, name)
     while True:
@@ -385,7 +387,7 @@ def _look(name: str, source: Cell, target: Cell) -> tuple[View, View]:
 
 
 def _is_pair(source: View, target: View) -> bool:
-    """Whether this is the target of the source's last move. A restore changes a cell's id, and keeps the move's."""
+    """Whether this is the target of the source's last move. A restore changes a cluster's id, and keeps the move's."""
     return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
 
 
@@ -413,11 +415,11 @@ def _require_small_items(survey: Any) -> None:
         )
 
 
-def _discard(name: str, target: Cell, placement: Placement, progress: Progress) -> None:
+def _discard(name: str, target: Cluster, placement: Placement, progress: Progress) -> None:
     progress.say(f"removing the copy of aborted move {placement.move_id:016x} at {target.url}")
     _purge(name, target, placement)
 
 
-def _purge(name: str, cell: Cell, placement: Placement) -> None:
-    while Placement.of_json(take_step(cell, "purge", name, placement)["placement"]).is_unfinished:
+def _purge(name: str, cluster: Cluster, placement: Placement) -> None:
+    while Placement.of_json(take_step(cluster, "purge", name, placement)["placement"]).is_unfinished:
         pass

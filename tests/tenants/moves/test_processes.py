@@ -19,7 +19,7 @@ from tests.tenants.moves.cells import Crash, Report, Until
 from tests.tenants.moves.processes import AUTH, TOML, sides, url
 from tests.upgrade.workload import dump
 from znoded.cli.connection.admin_client import admin_client
-from znoded.cli.tenants.move import AdminCell
+from znoded.cli.tenants.move import AdminCluster
 from znoded.tenants.mover import Mover
 
 pytestmark = pytest.mark.slow
@@ -28,7 +28,9 @@ LOGIN = [("digest", "super:pw")]
 
 
 def interrupt(source: ServerProcess, target: ServerProcess, before: str) -> None:
-    cells = (Until(AdminCell(admin_client(url(each), AUTH, None), "--from", 60), before) for each in (source, target))
+    cells = (
+        Until(AdminCluster(admin_client(url(each), AUTH, None), "--from", 60), before) for each in (source, target)
+    )
     with pytest.raises(Crash):
         Mover("billing", *cells, Report(), lambda: 1 << 40).run()
 

@@ -12,12 +12,12 @@ import click
 
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
-from znoded.cli.output import counted
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import read_stopped
 from znoded.tree.tree import Tree
+from znoded.units import counted
 from znoded.volume import contents_of
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER

@@ -9,11 +9,12 @@ import click
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
 from znoded.cli.connection.admin_client import AdminClient, admin_options
-from znoded.cli.output import counted, json_option, print_json, print_line, print_table, time_text
+from znoded.cli.output import json_option, print_json, print_line, print_table, time_text
 from znoded.feature_level import UpgradeNeeded
 from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
+from znoded.units import counted
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 

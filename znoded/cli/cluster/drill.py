@@ -26,19 +26,11 @@ from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.status import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError, is_admin_given
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
-from znoded.cli.output import (
-    Coloured,
-    counted,
-    json_option,
-    print_json,
-    print_line,
-    print_table,
-    session_text,
-    warn,
-)
+from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.seconds import Seconds
 from znoded.cli.znodes.tree_reader import LiveTree, Walk, child_path
 from znoded.cli.znodes.writing import write_each
+from znoded.units import counted
 
 WRITE_PAUSE_S = 0.01
 

@@ -14,7 +14,8 @@ import click
 from znoded.cli.cluster.cluster_view import WORD_TIMEOUT_S, cluster_options, look, required
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import counted, json_option, print_json, print_line, print_table
+from znoded.cli.output import json_option, print_json, print_line, print_table
+from znoded.units import counted
 
 #: Longer than a member waits for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0

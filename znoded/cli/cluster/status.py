@@ -24,17 +24,9 @@ from znoded.cli.cluster.cluster_view import (
 )
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import (
-    Coloured,
-    counted,
-    is_terminal,
-    json_option,
-    print_fitted,
-    print_json,
-    print_line,
-    print_wrapped,
-)
+from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_line, print_wrapped
 from znoded.feature_level import first_release
+from znoded.units import counted
 
 
 class UpgradeState(NamedTuple):

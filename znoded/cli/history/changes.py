@@ -16,7 +16,6 @@ from znoded.cli.connection.zk_client import Connection, connection_options, path
 from znoded.cli.output import (
     Coloured,
     as_text,
-    counted,
     is_terminal,
     json_option,
     preview,
@@ -28,6 +27,7 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.znodes.tree_reader import history_client, server_path, stat_fields, znode_of
+from znoded.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red", "+": "green", "-": "red"}
 #: What made a change, where that was no request of a client.

@@ -32,7 +32,7 @@ from znoded.cli.history.moment import FORMS, Moment, MomentType, history_reach, 
 from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, stat_of
 from znoded.cli.history.revert_text import difference_fields, print_difference, summary
 from znoded.cli.history.undo_command import present_revision, print_command, revert_command
-from znoded.cli.output import counted, is_terminal, json_option, print_json, print_line, warn
+from znoded.cli.output import is_terminal, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.dump import write_dump
 from znoded.cli.znodes.tree_reader import (
@@ -47,6 +47,7 @@ from znoded.cli.znodes.tree_reader import (
     server_path,
 )
 from znoded.platforms import require_posix
+from znoded.units import counted
 
 #: Of the paths in one request for counters. The admin listener takes a body of 64 KiB.
 PATHS_BYTES = 60_000

@@ -6,18 +6,10 @@ import os
 from collections.abc import Callable, Sequence
 
 from znoded.cli.history.revert_plan import Difference
-from znoded.cli.output import (
-    PREVIEW_CHARACTERS,
-    Coloured,
-    as_text,
-    counted,
-    is_terminal,
-    preview,
-    print_table,
-    value_fields,
-)
+from znoded.cli.output import PREVIEW_CHARACTERS, Coloured, as_text, is_terminal, preview, print_table, value_fields
 from znoded.cli.znodes.acl_text import entry_text
 from znoded.cli.znodes.tree_reader import Znode
+from znoded.units import counted
 
 #: Of each kind of change, on a terminal.
 SHOWN_ROWS = 12

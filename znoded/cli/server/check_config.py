@@ -11,7 +11,6 @@ from znoded.access.tls import settings_of
 from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
-from znoded.cli.output import counted
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
@@ -24,6 +23,7 @@ from znoded.config.values import place_of
 from znoded.config.znoded_data import holds_its_log
 from znoded.login_schemes import VERIFIED
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
+from znoded.units import counted
 
 
 @click.command("check-config")

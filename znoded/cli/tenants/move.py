@@ -20,16 +20,17 @@ from znoded.cli.connection.admin_client import (
     authorization_of,
     side_tls_options,
 )
-from znoded.cli.output import counted, json_option, print_json, print_line, warn
+from znoded.cli.output import failing_on, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
+from znoded.units import counted
 
 #: Longer than a member waits for a read and then for the commit.
-ANSWER_TIMEOUT_S = 20.0
+RESPONSE_TIMEOUT_S = 20.0
 #: These walk the whole tenant, at least the first time.
 SURVEY_TIMEOUT_S = 600.0
 RETRY_S = 0.25
@@ -53,7 +54,7 @@ def _checked_name(_context: click.Context, _parameter: click.Parameter, text: st
 name_argument = click.argument("name", callback=_checked_name)
 
 
-class AdminCell:
+class AdminCluster:
     """One member's admin listener. A request is repeated for `timeout_s`, since every step is safe to repeat."""
 
     def __init__(self, client: AdminClient, flag: str, timeout_s: float) -> None:
@@ -63,11 +64,11 @@ class AdminCell:
         self._timeout_s = timeout_s
 
     def call(self, route: str, **fields: object) -> Any:
-        answer_timeout_s = SURVEY_TIMEOUT_S if route in ("survey", "piece") else ANSWER_TIMEOUT_S
+        response_timeout_s = SURVEY_TIMEOUT_S if route in ("survey", "piece") else RESPONSE_TIMEOUT_S
         deadline_s = None
         while True:
             try:
-                return self._client.json("POST", f"/tenant-move/{route}", fields, answer_timeout_s)
+                return self._client.json("POST", f"/tenant-move/{route}", fields, response_timeout_s)
             except AdminError as error:
                 if error.status not in _TRANSIENT:
                     raise self._explained(error) from error
@@ -78,7 +79,7 @@ class AdminCell:
                     raise Unreachable(error.message) from error
             time.sleep(RETRY_S)
 
-    def _explained(self, error: AdminError) -> click.ClickException:
+    def _explained(self, error: AdminError) -> MoveFailed:
         flag = self._flag
         if error.status == HTTPStatus.CONFLICT:
             return StepRefused(error.message)
@@ -90,7 +91,7 @@ class AdminCell:
                 f"{self.url} {what} ({error.status}): give its superuser ({flag}-auth digest:super:PASSWORD) or that "
                 f"member's operator token ({flag}-data-dir DIRECTORY)"
             )
-        return error
+        return MoveFailed(error.message)
 
 
 class Report(ExitStack):
@@ -143,13 +144,13 @@ def _side_options(side: str, role: str) -> Callable[[Any], Any]:
     return decorate
 
 
-def _cell(side: str, options: dict[str, Any], timeout_s: float) -> AdminCell | None:
+def _cluster(side: str, options: dict[str, Any], timeout_s: float) -> AdminCluster | None:
     url = options[f"{side}_url"]
     if url is None:
         return None
     auth = options[f"{side}_auth"] or options["auth"] or os.environ.get("ZNODED_AUTH") or None
     client = AdminClient(url, authorization_of(auth, options[f"{side}_data_dir"]), side)
-    return AdminCell(client, f"--{side}", timeout_s)
+    return AdminCluster(client, f"--{side}", timeout_s)
 
 
 @click.command()
@@ -164,6 +165,7 @@ def _cell(side: str, options: dict[str, Any], timeout_s: float) -> AdminCell | N
     "--timeout", type=Seconds(0.1, 3600), default=30.0, show_default=True, help="Retry a failed request for so long."
 )
 @json_option
+@failing_on(MoveFailed)
 def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **options: Any) -> int | None:
     """Move a tenant to another cluster. Run it again to resume a move that was interrupted.
 
@@ -172,8 +174,8 @@ def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **o
     """
     if force and not abort:
         raise click.UsageError("--force needs --abort")
-    source = _cell("from", options, timeout)
-    target = _cell("to", options, min(timeout, ABORT_TARGET_TIMEOUT_S) if abort and source else timeout)
+    source = _cluster("from", options, timeout)
+    target = _cluster("to", options, min(timeout, ABORT_TARGET_TIMEOUT_S) if abort and source else timeout)
     if source is None and not (force and target):
         raise click.UsageError("Missing option '--from'.")
     try:
@@ -184,7 +186,7 @@ def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **o
                 raise click.UsageError("Missing option '--to'.")
             here, there = Mover(name, source, target, report, lambda: secrets.randbelow(1 << 53) + 1).run()
     except Unreachable as error:
-        raise MoveFailed(f"{error.message}. {_UNFINISHED}") from error
+        raise MoveFailed(f"{error}. {_UNFINISHED}") from error
     except KeyboardInterrupt:
         warn(f"interrupted. {_UNFINISHED}")
         raise
@@ -205,7 +207,7 @@ def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
     else:
         print_line(f"aborted the move of {name}" if ended else f"{name} has no unfinished move")
     if aborter.unreachable is not None:
-        warn(f"{aborter.unreachable.message}. A partial copy may be left there; repeat the abort to remove it")
+        warn(f"{aborter.unreachable}. A partial copy may be left there; repeat the abort to remove it")
         return 1
     if aborter.thawed and not has_target:
         warn(f"a partial copy may be left at {aborter.thawed.peer_url}; repeat the abort with --to to remove it")
@@ -215,12 +217,13 @@ def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
 @click.command()
 @name_argument
 @admin_options
+@failing_on(MoveFailed)
 def forget(admin: AdminClient, name: str) -> None:
     """Free the name of a tenant that moved away, so that its path can be used in this cluster again."""
-    cell = AdminCell(admin, "--admin", ABORT_TARGET_TIMEOUT_S)
-    placement = view_of(cell, name).placement
+    cluster = AdminCluster(admin, "--admin", ABORT_TARGET_TIMEOUT_S)
+    placement = view_of(cluster, name).placement
     if placement.phase is not Phase.AWAY:
         why = "its move is unfinished" if placement.is_unfinished else "its name is not blocked"
         raise click.ClickException(f"{name} has not moved away from {admin.url}: {why}")
-    take_step(cell, "forget", name, placement)
+    take_step(cluster, "forget", name, placement)
     print_line(f"/{name} is free again at {admin.url}; a client that still uses it there will not be refused")

@@ -22,10 +22,11 @@ from znoded.cli.connection.admin_client import (
 from znoded.cli.connection.admin_discovery import has_session, named_listener
 from znoded.cli.connection.zk_client import Connection, RequestFailed, about, connection_options, failure, path_argument
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
-from znoded.cli.output import Coloured, counted, is_terminal, json_option, print_json, print_table, warn
+from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, history_client, server_path
 from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
+from znoded.units import counted
 
 #: The answer of `Sizes.report`.
 Report = dict[str, Any]

@@ -15,13 +15,14 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.zk_client import Connection, about, path_argument, superuser_options
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
-from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
+from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
 from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
 from znoded.tree.znode import created_count
+from znoded.units import counted
 
 
 @click.command()

@@ -26,12 +26,13 @@ from znoded.cli.connection.zk_client import (
     superuser_options,
 )
 from znoded.cli.history.undo_command import DeletionNotice
-from znoded.cli.output import counted, json_option, print_json, print_line, printable, warn
+from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.znodes.acl_text import parse_arguments
 from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, Walk, child_path, server_path, stat_fields
 from znoded.jute.stat import Stat
+from znoded.units import counted
 
 #: The most that a server can be configured to accept. It keeps a wrong file from filling the memory.
 VALUE_BYTES_MOST = 64 << 20
