@@ -58,9 +58,21 @@ class Migrating(House):
         self.open, self.link, self.pings = {LEADER}, None, True
         self.ports, self.snapshots_fetched = {}, 0
         parts = self.member.state, self.member.availability, self.member.backend
-        self.follower = Follower(*parts, self.parts.migration, self.clock, ensemble, self._connect, maybeDeferred)
+        self.follower = Follower(
+            *parts,
+            listener=self.parts.migration,
+            reactor=self.clock,
+            ensemble=ensemble,
+            connect=self._connect,
+            offload=maybeDeferred,
+        )
         self.control = Control(
-            *parts, self.parts.migration.notes, self.clock, self.follower, self._connect, maybeDeferred
+            *parts,
+            notes=self.parts.migration.notes,
+            reactor=self.clock,
+            follower=self.follower,
+            connect=self._connect,
+            offload=maybeDeferred,
         )
         self.control.start()
 

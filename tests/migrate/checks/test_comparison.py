@@ -272,7 +272,15 @@ def test_callers_that_come_during_a_walk_share_the_next_one(cell):
         return Deferred()
 
     async def compare_at_once():
-        comparison = Comparison(cell.tree, 1, cell.clock, None, connect, maybeDeferred, lambda: servers)
+        comparison = Comparison(
+            cell.tree,
+            1,
+            reactor=cell.clock,
+            follower=None,
+            connect=connect,
+            offload=maybeDeferred,
+            servers=lambda: servers,
+        )
         return await gatherResults([comparison.with_every_server() for _ in range(5)])
 
     assert (len(cell.step(compare_at_once())), dialled) == (5, [CLIENT_PORT] * 2)

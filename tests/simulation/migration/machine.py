@@ -30,8 +30,22 @@ class MigratingMachine(Machine):
         self._reactor = ProcessReactor(process, partial(self._wants_to_end, process))
         connect = partial(self.simulation.ensemble.connect, self)
         parts = self.member.state, self.member.availability, self.member.backend
-        follower = Follower(*parts, self.parts.migration, self._reactor, DESCRIBED, connect, self._offload)
-        self.control = Control(*parts, self.parts.migration.notes, self._reactor, follower, connect, self._offload)
+        follower = Follower(
+            *parts,
+            listener=self.parts.migration,
+            reactor=self._reactor,
+            ensemble=DESCRIBED,
+            connect=connect,
+            offload=self._offload,
+        )
+        self.control = Control(
+            *parts,
+            notes=self.parts.migration.notes,
+            reactor=self._reactor,
+            follower=follower,
+            connect=connect,
+            offload=self._offload,
+        )
 
     def make_replica(self, config, reactor):
         replica = super().make_replica(config, reactor)

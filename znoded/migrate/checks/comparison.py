@@ -118,12 +118,13 @@ class _Bystander:
 
 
 class Comparison:
-    """At any member. `connect` is for client ports, and `servers()` are the old servers."""
+    """Compares the trees, at any member. `connect` is for client ports, and `servers()` are the old servers."""
 
     def __init__(
         self,
         tree: Tree,
         member: int,
+        *,
         reactor: Reactor,
         follower: Follower | None,
         connect: Connect,
@@ -193,7 +194,15 @@ class Comparison:
         problem = "no quorum port is open"
         for address in dict.fromkeys(server.peer for server in self._servers() if not server.is_observer):
             host, nonce = _Bystander(moment.tree), secrets.token_bytes(NONCE_BYTES)
-            link = Link(host, follower.ensemble, 0, _SECOND_LINK + self._member, nonce, True, dumps.append)
+            link = Link(
+                host,
+                follower.ensemble,
+                link=0,
+                member=_SECOND_LINK + self._member,
+                nonce=nonce,
+                wants_snapshot=True,
+                take_dump=dumps.append,
+            )
             ended = await Conversation(self._reactor, follower.connect, address, link).ended
             if dumps and link.epoch == moment.epoch:
                 theirs: Tree = await self._offload(partial(tree_of, dumps.pop(), moment.tree))

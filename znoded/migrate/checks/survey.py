@@ -85,6 +85,7 @@ class Survey:
         state: ServerState,
         availability: Availability,
         replica: Replica,
+        *,
         notes: Subscribers[[bytes]],
         reactor: Reactor,
         follower: Follower | None,

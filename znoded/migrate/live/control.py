@@ -63,13 +63,17 @@ class OutcomeUnknown(MigrationError):
 
 
 class Control:
-    """`follower` is None at a member without `[migrate]`. The default `prober` knows neither DNS nor this cluster."""
+    """The steps at one member. `follower` is None without `[migrate]`.
+
+    The default `prober` knows neither DNS nor this cluster.
+    """
 
     def __init__(
         self,
         state: ServerState,
         availability: Availability,
         replica: Replica,
+        *,
         notes: Subscribers[[bytes]],
         reactor: Reactor,
         follower: Follower | None,
@@ -83,11 +87,19 @@ class Control:
         self._tree, self._reactor = state.tree, reactor
         self._follower, self._offload = follower, offload
         self._ports = OldPorts(state, follower, prober or Prober(reactor, connect), lambda: replica.leads)
-        self._survey = Survey(state, availability, replica, notes, reactor, follower, self._ports)
+        self._survey = Survey(
+            state, availability, replica, notes=notes, reactor=reactor, follower=follower, ports=self._ports
+        )
         self._watch = LoopingCall(lambda: Deferred.fromCoroutine(self._ports.watch()))
         self._watch.clock = reactor
         self._comparison = Comparison(
-            state.tree, state.config.member, reactor, follower, connect, offload, lambda: self._ports.servers
+            state.tree,
+            state.config.member,
+            reactor=reactor,
+            follower=follower,
+            connect=connect,
+            offload=offload,
+            servers=lambda: self._ports.servers,
         )
         self._verifications = Rounds(self._verify)
         self._timer = LoopingCall(lambda: Deferred.fromCoroutine(self._check_digest()))
@@ -109,7 +121,7 @@ class Control:
             self._timer.stop()
 
     def metrics(self) -> Iterator[Metric]:
-        """None unless the cell migrates."""
+        """None unless the cluster migrates."""
         migration, follower = self._tree.migration, self._follower
         if migration is None:
             return
@@ -246,7 +258,7 @@ class Control:
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
-        """End a retreat; with `discard`, take ZooKeeper's tree whatever the cell has."""
+        """End a retreat; with `discard`, take ZooKeeper's tree whatever the cluster has."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
             return await self._checked_decision("discard", waive, commands.DISCARD, Phase.FOLLOWING)
@@ -291,7 +303,7 @@ class Control:
         return {"zxid": zxid, **sizes, "report": report, "follows": follows, "waived_checks": judgement.waived}
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
-        """The chunks of the export that `freeze` announced. Raises StepRefused as soon as the cell has thawed."""
+        """The chunks of the export that `freeze` announced. Raises StepRefused as soon as the cluster has thawed."""
         chunks = to_snapshot(self._tree, zxid)
         while self._phase is Phase.FROZEN and self._tree.zxid == zxid:
             if not (chunk := next(chunks, b"")):
@@ -337,7 +349,7 @@ class Control:
         return self._migration
 
     async def _caught_up(self) -> None:
-        """Return when this member has applied all that the cell has committed."""
+        """Return when this member has applied all that the cluster has committed."""
         replica, answers = self._replica, list[bool]()
         if self._availability.serving and replica.standalone:
             return

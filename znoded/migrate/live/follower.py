@@ -1,4 +1,4 @@
-"""Keeps a link to ZooKeeper's leader while this member leads the cell. The Twisted shell around `link.Link`.
+"""Keeps a link to ZooKeeper's leader while this member leads the cluster. The Twisted shell around `link.Link`.
 
 Only the leader's quorum port is open, so all of them are dialled, and the first that answers as a leader is kept.
 """
@@ -89,6 +89,7 @@ class Follower:
         state: ServerState,
         availability: Availability,
         replica: Replica,
+        *,
         listener: MigrationListener,
         reactor: Reactor,
         ensemble: OldEnsemble,
@@ -123,7 +124,7 @@ class Follower:
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
-        """The next leader's first command ends the link for the cell."""
+        """The next leader's first command ends the link for the cluster."""
         self._listener.follower = None
         if self._timer.running:
             self._timer.stop()
@@ -160,7 +161,7 @@ class Follower:
         return self._replica.propose(with_time(commands, wall_ms()))
 
     def take_heard(self) -> Iterable[tuple[int, int]]:
-        """Not those whose clients are elsewhere: a full timeout that the cell grants says nothing about them."""
+        """Not those whose clients are elsewhere: a full timeout that the cluster grants says nothing about them."""
         state = self._state
         ensemble = self.ensemble
         since_ms, self._heard_since_ms = self._heard_since_ms, state.monotonic_ms()
@@ -212,7 +213,14 @@ class Follower:
             return
         link = self._replica.term << LINK_COUNT_BITS | next(self._numbers) % (1 << LINK_COUNT_BITS)
         nonce = secrets.token_bytes(NONCE_BYTES)
-        connection.link = Link(self, self.ensemble, link, self._state.config.member, nonce, self._wants_snapshot)
+        connection.link = Link(
+            self,
+            self.ensemble,
+            link=link,
+            member=self._state.config.member,
+            nonce=nonce,
+            wants_snapshot=self._wants_snapshot,
+        )
         connection.link.opened()
         self.settle(connection)
 
@@ -312,7 +320,7 @@ class Follower:
             self._backoff_ms.reset()
             self._paused_until_ms = 0
             return
-        # ZooKeeper asks twice in its tick, which is too seldom where the cell grants shorter timeouts than it does.
+        # ZooKeeper asks twice in its tick, which is too seldom where the cluster grants shorter timeouts than it does.
         due_ms = self._touched_at_ms + self._state.config.session_timeout_min_ms // 3
         if self.link is not None and self.link.stage is Stage.UP and self._now_ms >= due_ms:
             self.link.touch()

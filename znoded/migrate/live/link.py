@@ -4,7 +4,7 @@
      SASL    LEADERINFO  DIFF or SNAP         INFORMs become LEGACY_TXN commands
 
 Nothing is proposed before UPTODATE, because until then the leader may lack its quorum. What waits for an answer of
-ZooKeeper is known here only: when the link ends, the cell closes the connections that wait.
+ZooKeeper is known here only: when the link ends, the cluster closes the connections that wait.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class Host(Protocol):
         """False if the log takes nothing."""
 
     def take_heard(self) -> Iterable[tuple[int, int]]:
-        """Id and timeout of the sessions that were heard at the cell since the last call."""
+        """Id and timeout of the sessions that were heard at the cluster since the last call."""
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
         """Run a long job elsewhere."""
@@ -117,6 +117,7 @@ class Link:
         self,
         host: Host,
         ensemble: OldEnsemble,
+        *,
         link: int,
         member: int,
         nonce: bytes,
@@ -223,14 +224,14 @@ class Link:
             self.end(f"ZooKeeper has not answered a write for {self._now_ms - oldest.since_ms} ms")
 
     def applied(self) -> None:
-        """The cell has applied a batch."""
+        """The cluster has applied a batch."""
         migration = self._host.tree.migration
         if migration is None or (migration.link != self.id and migration.generation != self._generation):
             self.end("the cluster has changed its phase or link")
         self._propose()
 
     def forward(self, index: int, command: bytes) -> None:
-        """Send ZooKeeper a command that the cell has admitted."""
+        """Send ZooKeeper a command that the cluster has admitted."""
         if self.stage is not Stage.UP:
             return
         _, session, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)

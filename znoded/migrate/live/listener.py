@@ -30,7 +30,7 @@ RETREAT_S = 2.0
 _PHASE_LINES = {
     None: "migration finished: new sessions get secret passwords",
     Phase.FOLLOWING: "migration: ZooKeeper orders the writes",
-    Phase.OWN: "migration: this cell orders the writes",
+    Phase.OWN: "migration: this cluster orders the writes",
     Phase.FROZEN: "migration: frozen for an export; writes wait for ZooKeeper or for znoded export --live --abort",
 }
 

@@ -34,11 +34,28 @@ def make_control(
         ensemble = read_ensemble(state.config.migrate.zoo_cfg)
         tls = QuorumContexts(ensemble.tls) if ensemble.tls else None
         follower = Follower(
-            state, availability, replica, listener, reactor, ensemble, partial(connect, reactor, tls), deferToThread
+            state,
+            availability,
+            replica,
+            listener=listener,
+            reactor=reactor,
+            ensemble=ensemble,
+            connect=partial(connect, reactor, tls),
+            offload=deferToThread,
         )
     plain = partial(connect, reactor, None)
     prober = Prober(reactor, plain, lambda: replica.cluster_id, resolve)
-    return Control(state, availability, replica, listener.notes, reactor, follower, plain, deferToThread, prober)
+    return Control(
+        state,
+        availability,
+        replica,
+        notes=listener.notes,
+        reactor=reactor,
+        follower=follower,
+        connect=plain,
+        offload=deferToThread,
+        prober=prober,
+    )
 
 
 def resolve(host: str) -> Deferred[list[str]]:
