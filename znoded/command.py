@@ -52,7 +52,7 @@ SUBCOMMANDS = {
     "status": "znoded.cli.cluster.status:status",
     "tenant": "znoded.cli.tenants.policies:tenant",
     "top": "znoded.cli.cluster.top:top",
-    "transfer-leader": "znoded.cli.cluster.status:transfer_leader",
+    "transfer-leader": "znoded.cli.cluster.transfer_leader:transfer_leader",
     "tree": "znoded.cli.znodes.reading:tree_",
     "watch": "znoded.cli.znodes.watch:watch",
 }

@@ -23,7 +23,7 @@ from kazoo.protocol.states import KazooState
 from znoded.addresses import Address
 from znoded.cli.cluster.cluster_view import ClusterView, MemberView, cluster_options, figures_of, look, required
 from znoded.cli.cluster.probe import run_probe
-from znoded.cli.cluster.status import TRANSFER_TIMEOUT_S
+from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError, is_admin_given
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn

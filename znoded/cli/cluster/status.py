@@ -1,4 +1,4 @@
-"""`znoded status`: the cluster and its upgrade on one screen. `znoded transfer-leader`: moves its leadership."""
+"""`znoded status`: the cluster and its upgrade on one screen."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from znoded.cli.cluster.cluster_view import (
     look,
     proxies_of,
 )
-from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_line, print_wrapped
+from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped
 from znoded.feature_level import first_release
 from znoded.units import counted
 
@@ -56,8 +56,6 @@ def upgrade_state(view: ClusterView) -> UpgradeState:
     return UpgradeState(level, "in progress", f"no member that answers has a hold, so {way_back} {until}")
 
 
-#: Longer than a member waits for a read and then for the new leader.
-TRANSFER_TIMEOUT_S = 20.0
 HEADINGS = (
     "MEMBER",
     "CLIENT",
@@ -312,17 +310,3 @@ def _fields(member: MemberView) -> dict[str, object]:
         "problem": member.problem or None,
         "note": member.note or None,
     }
-
-
-@click.command()
-@click.argument("member", type=click.IntRange(0, 255), required=False)
-@json_option
-@admin_options
-def transfer_leader(admin: AdminClient, member: int | None, as_json: bool) -> None:
-    """Make MEMBER the leader; by default the most current other voter. Needs the operator token or the superuser."""
-    query = "" if member is None else f"?to={member}"
-    answer = admin.json("POST", f"/leader/transfer{query}", timeout_s=TRANSFER_TIMEOUT_S)
-    if as_json:
-        print_json(answer)
-    else:
-        print_line(f"member {answer['leader']} leads in term {answer['term']}")
