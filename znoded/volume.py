@@ -10,7 +10,7 @@ _OF_THE_VOLUME = frozenset(
     {"lost+found", "#recycle", "#snapshot", "@eaDir", "~snapshot", "$RECYCLE.BIN", "System Volume Information"}
 )
 
-#: In a data directory: see `member/start_marker.py`. It is no data, and so hidden like the volume's own files.
+#: In a data directory: see `member/monitors.py`. It is no data, and so hidden like the volume's own files.
 CATCHING_UP_FILE = ".catching-up"
 #: In a data directory: the log goes there too. `log.dir` would not outlive the container, and is only imported from.
 KEEP_LOG_FILE = ".keep-log-here"

@@ -13,7 +13,7 @@ from twisted.logger import capturedLogs
 from tests.admin.harness import Admin
 from znoded.access.operator import TOKEN_FILE, OperatorAccess, read_token
 from znoded.config import AuthConfig, parse
-from znoded.member.membership_routes import Members
+from znoded.member.routes import Members
 
 AUTH = AuthConfig(super_digest="super:D/InIHSb7yEEbrWz8b9l71RjZJU=", sasl_users={"super": "sasl", "bob": "secret"})
 

@@ -18,7 +18,7 @@ from znoded.admin.status import Status
 from znoded.backup.routes import Backup
 from znoded.config import HARMLESS_WORDS
 from znoded.http.route import RunsOn
-from znoded.member.membership_routes import Members
+from znoded.member.routes import Members
 from znoded.metrics.metric import PARENT, counter, gauge, info
 from znoded.status.four_letter_words import Words
 from znoded.status.prometheus import MetricCollector, server_metrics

@@ -7,8 +7,8 @@ import pytest
 from tests.admin.harness import Admin
 from znoded.access.operator import OperatorAccess, read_token
 from znoded.config import AuthConfig
-from znoded.member.membership_routes import Members
 from znoded.member.operator_changes import Cause, ChangeFailed
+from znoded.member.routes import Members
 
 
 class Changes:

@@ -5,7 +5,7 @@ from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 
 from tests.admin.harness import Admin
-from znoded.member.rollout import OUTAGE_S, RolloutReadiness, blocks_repair
+from znoded.member.health import OUTAGE_S, RolloutReadiness, blocks_repair
 from znoded.net.http.remote_readiness import REVISION_HEADER, Readiness, State
 
 NEW, OLD = Readiness(State.NOT_READY, "new"), Readiness(State.NOT_READY, "old")

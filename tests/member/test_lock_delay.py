@@ -15,7 +15,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
-from znoded.member.flows import flow_of, weight_of
+from znoded.member.application import flow_of, weight_of
 from znoded.server.monitors import housekeeping
 from znoded.tree.proposals import expire_session
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals

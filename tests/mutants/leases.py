@@ -31,7 +31,7 @@ MUTANTS = [
     ),
     Mutant("late-attach-gains-time", "server/sessions/live.py", "if live.former is None:", "if True:"),
     Mutant("old-confirmation-gains-time", "server/requests/pipeline.py", " or held_s * 2000 > live.timeout_ms", ""),
-    Mutant("follower-takes-reports", "member/heard_sessions.py", "if not self._sessions.leads():", "if False:"),
+    Mutant("follower-takes-reports", "member/peer_messages.py", "if not self._sessions.leads():", "if False:"),
     Mutant("unconfirmed-member-takes-clients", "server/monitors/leader.py", " and is_answered:", ":"),
     Mutant("later-outages-count-as-silence", OUTAGES, "if start_ms < timed_out_ms:", "if False:"),
     Mutant("slow-disk-stops-every-clock", OUTAGES, "end_ms - start_ms - counted_ms", "end_ms - start_ms"),

@@ -10,7 +10,7 @@ from tests.server.harness import House, create
 from znoded.admin.sessions import session_text
 from znoded.daemon.server import reads_of
 from znoded.http.errors import RouteError
-from znoded.member.rebalance_routes import Rebalance
+from znoded.member.routes import Rebalance
 
 EPHEMERAL, EPHEMERAL_SEQUENTIAL = 1, 3
 QUERY = {"within_ms": 1000, "min_timeout_ms": 4000}

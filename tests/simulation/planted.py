@@ -23,8 +23,8 @@ from tests.simulation.scenarios import run_scenario
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation
 from znoded.daemon.front_end import FrontEnd
-from znoded.member.heard_sessions import HeardSessions
-from znoded.member.leadership import Leadership
+from znoded.member.application import Leadership
+from znoded.member.peer_messages import HeardSessions
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.delivery import set_watches
 from znoded.server.delivery.delivery import Delivery

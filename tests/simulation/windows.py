@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Any
 
-from znoded.member import flows
+from znoded.member import application as flows
 from znoded.zab_raft.replica.loop import throttle
 
 if TYPE_CHECKING:

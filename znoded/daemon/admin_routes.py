@@ -33,10 +33,8 @@ from znoded.daemon.server import Server, api_backend
 from znoded.http.gate import Access, Gate
 from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
-from znoded.member.leader_routes import Leader
-from znoded.member.membership_routes import Members
-from znoded.member.rebalance_routes import Rebalance
-from znoded.member.rollout import RolloutReadiness
+from znoded.member.health import RolloutReadiness
+from znoded.member.routes import Leader, Members, Rebalance
 from znoded.migrate.in_place.routes import InPlace
 from znoded.migrate.live.routes import STEPS as MIGRATION_STEPS
 from znoded.migrate.live.routes import Migration, migration_error

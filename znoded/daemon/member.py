@@ -30,25 +30,17 @@ from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Role
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
-from znoded.member.digest_reports import DigestReports
+from znoded.member.application import DigestReports, Leadership, ReconfigPlanner, flow_of, weight_of
 from znoded.member.file_membership import FileMembership
-from znoded.member.flows import flow_of, weight_of
-from znoded.member.health import MemberHealth
-from znoded.member.heard_sessions import HeardSessions
-from znoded.member.leader_routes import Leader
-from znoded.member.leadership import Leadership
+from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import membership_command, told_members
-from znoded.member.membership_routes import Members
+from znoded.member.monitors import PeerWait, StartMarker, VolumeWatch
 from znoded.member.operator_changes import OperatorChanges
-from znoded.member.planner import ReconfigPlanner
-from znoded.member.rebalance_routes import Rebalance
+from znoded.member.peer_messages import HeardSessions, member_neighbour, other_members
 from znoded.member.replication import make_replica
-from znoded.member.rollout import RolloutReadiness, survey
-from znoded.member.start_marker import PeerWait, StartMarker
+from znoded.member.routes import Leader, Members, Rebalance
 from znoded.member.status import ReplicaStatus
-from znoded.member.survey_links import member_neighbour, other_members
 from znoded.member.tree_machine import TreeMachine
-from znoded.member.volume_watch import VolumeWatch
 from znoded.member.voter_memory import VoterMemory
 from znoded.migrate.files.first_start import take_over_zookeeper_data
 from znoded.migrate.in_place.handover import BoardAccess, Handover

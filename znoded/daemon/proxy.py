@@ -30,11 +30,9 @@ from znoded.net.reactor.interface import Reactor
 from znoded.proxy.copy import StoredHistory
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.wire import ProxyStatus, index_of
-from znoded.proxy.health import ProxyHealth
-from znoded.proxy.identity import ProxyIdentity
 from znoded.proxy.link import Route, route_of
 from znoded.proxy.settings import InheritedSettings
-from znoded.proxy.status import UpstreamStatus
+from znoded.proxy.status import ProxyHealth, ProxyIdentity, UpstreamStatus
 from znoded.proxy.upstream import Upstream, UpstreamListener
 from znoded.proxy.workers.progress import ParentFeed
 from znoded.server.availability import Availability

@@ -16,8 +16,7 @@ from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.router import Router
-from znoded.proxy.feed.feed import Feed
-from znoded.proxy.feed.metrics import feed_metrics
+from znoded.proxy.feed.feed import Feed, feed_metrics
 from znoded.server.admission import Occupancy
 from znoded.server.availability import Availability
 from znoded.server.handshake import new_mark

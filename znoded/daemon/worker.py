@@ -1,26 +1,213 @@
-"""Assembles the front end of a worker: a proxy that follows its parent, and that clients cannot tell from it."""
+"""A worker: a proxy that follows its parent. Its process does what the parent says, logs to it, and ends with it."""
 
 from __future__ import annotations
 
+import ctypes
+import itertools
+import json
+import os
+import signal
+import socket
+import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
+from typing import Any
 
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred, succeed
+from twisted.internet.task import LoopingCall
+from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilterPredicate, globalLogBeginner
+from twisted.python.failure import Failure
+
+from znoded.access import kerberos
 from znoded.config import Config
 from znoded.config.memory import process_count
 from znoded.config.proxy_file import HISTORY_BYTES
+from znoded.daemon.cells import assemble_cells
+from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting
+from znoded.net.mailbox import Mailbox
+from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor
+from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
+from znoded.process.garbage_collection import GarbageCollection
+from znoded.process.json_log import JsonFileObserver
+from znoded.proxy.cells.router import Router
 from znoded.proxy.link import Route
-from znoded.proxy.workers.progress import ParentFeed
-from znoded.status.four_letter_words import Words
+from znoded.proxy.upstream import Upstream
+from znoded.proxy.workers.handed_ports import HandedPorts
+from znoded.proxy.workers.messages import (
+    CHANNEL_DESCRIPTOR,
+    HEARTBEAT_S,
+    MAILBOX_DESCRIPTOR,
+    MEMORY_DESCRIPTOR,
+    Channel,
+    Heartbeat,
+    Settings,
+    Start,
+    Stop,
+    Survey,
+    SurveyAnswer,
+    Word,
+    WordAnswer,
+)
+from znoded.proxy.workers.progress import ParentFeed, indexes_in
+from znoded.server.listeners import Listeners
+from znoded.status.four_letter_words import TRACE_MASK_BYTES, Words
 from znoded.status.server_status import ServerStatus
+from znoded.status.slow_log import SlowLog, measured_requests
+from znoded.status.worker_report import RESET_WORDS
 
+#: Of prctl(2).
+PR_SET_PDEATHSIG = 1
+#: For what is left to send after the stop.
+LAST_ANSWERS_S = 0.05
+
+log = Logger()
 #: What the log calls a worker's upstream.
 PARENT = "parent"
 
 #: Asks the parent a word with its argument, and calls the third with the answer.
 Relay = Callable[[bytes, bytes, Callable[[bytes], None]], None]
+
+
+def run() -> None:
+    """Serve until the parent says otherwise, or is gone."""
+    with suppress(AttributeError, OSError):  # only Linux has it. It also ends a worker that hangs
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    levels = LogLevelFilterPredicate(LogLevel.info)
+    levels.setLogLevelForNamespace("twisted", LogLevel.warn)
+    observer: Any = JsonFileObserver(sys.stdout.write, sys.stdout.flush)
+    globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
+    reactor = set_up_reactor()
+    exit_on_fatal_errors()
+    process = _Process(reactor)
+    signal.signal(signal.SIGTERM, lambda *_: reactor.callFromThread(process.stop, with_drain=True))
+    reactor.run(installSignalHandlers=False)
+
+
+class _Process:
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self._channel = Channel(self._received, self._parent_gone)
+        self._channel.adopt(reactor, CHANNEL_DESCRIPTOR, socket.AF_UNIX)
+        self._mailbox = Mailbox(socket.socket(fileno=MAILBOX_DESCRIPTOR))
+        self._ports = HandedPorts(reactor)
+        self._garbage = GarbageCollection(reactor)
+        self._newest_indexes = indexes_in(MEMORY_DESCRIPTOR)
+        self._workers: list[Proxy] = []
+        self._front_ends: list[FrontEnd[Upstream]] = []
+        self._router: Router | None = None
+        self._sasl_users: dict[str, str] = {}
+        self._relayed: dict[int, Callable[[bytes], None]] = {}
+        self._word_numbers = itertools.count()
+        self._starting: list[Deferred[None]] = []
+        self._draining: Deferred[Any] | None = None
+        self._is_stopping = False
+
+    def _parent_gone(self) -> None:
+        """Its clients have to look elsewhere at once, and it has nothing to save."""
+        os._exit(EXIT_STATUS)
+
+    def _received(self, message: object) -> None:
+        match message:
+            case Start():
+                maybeDeferred(self._start, message).addErrback(self._failed)
+            case Settings(sasl_users, inherited):
+                self._sasl_users.clear()
+                self._sasl_users.update(sasl_users)
+                for proxy, settings in zip(self._workers, inherited, strict=True):
+                    proxy.settings.inherit(json.loads(json.dumps(settings)))
+            case Stop(with_drain):
+                self.stop(with_drain=with_drain)
+            case Survey(cell, number, words):
+                worker = self._front_ends[cell]
+                for word in words & RESET_WORDS:
+                    worker.words.render(word)
+                self._channel.send(SurveyAnswer(cell, number, worker.clients.report(words)))
+            case WordAnswer(number, text):
+                self._relayed.pop(number)(text)
+
+    # ---- the start
+
+    def _start(self, start: Start) -> None:
+        config = start.config
+        assert isinstance(config.auth.sasl_users, dict)
+        self._sasl_users = config.auth.sasl_users
+        self._garbage.start()
+        if config.auth.kerberos:
+            kerberos.prepare(config.auth.kerberos)
+        hosting = Hosting(Listeners(self._reactor, self._ports), number=start.member_number, mark=start.mark)
+        if config.proxy.cells:
+            self._router, _ = assemble_cells(config, self._reactor, lambda: hosting, self._make_worker)
+            self._router.start()
+        else:
+            self._make_worker(config, hosting)
+        for worker in self._workers:
+            starting = worker.start().addCallback(self._started, worker.front_end)
+            self._starting.append(starting.addErrback(self._failed))
+        self._mailbox.start_reading(self._reactor, self._ports.take)
+        beating = LoopingCall(self._beat)
+        beating.clock = self._reactor
+        beating.start(HEARTBEAT_S)
+
+    def _make_worker(self, config: Config, hosting: Hosting) -> Proxy:
+        cell = len(self._workers)
+        feed = ParentFeed(self._reactor, self._mailbox, cell, self._newest_indexes[cell])
+        worker = assemble_worker(config, self._reactor, feed, partial(self._relay, cell), hosting)
+        self._workers.append(worker)
+        self._front_ends.append(worker.front_end)
+        return worker
+
+    def _started(self, _none: None, worker: FrontEnd[Upstream]) -> None:
+        SlowLog(self._reactor, lambda: measured_requests(worker.stats, worker.config)).start()
+        self._garbage.freeze()
+        self._beat()
+
+    def _failed(self, failure: Failure) -> None:
+        if not failure.check(CancelledError):
+            if failure.type.__module__ == "builtins" and not failure.check(OSError):
+                log.failure("cannot start", failure)
+            exit_in_failure(self._reactor, f"the worker cannot start: {failure.getErrorMessage()}")
+
+    # ---- while it runs
+
+    def _beat(self) -> None:
+        serves = [worker.words.server.has_leader and not self._is_stopping for worker in self._front_ends]
+        reports = [worker.clients.report() for worker in self._front_ends]
+        self._channel.send(Heartbeat(serves, reports, self._ports.taken_count))
+
+    def _relay(self, cell: int, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
+        number = next(self._word_numbers)
+        self._relayed[number] = then
+        self._channel.send(Word(cell, number, word, argument[:TRACE_MASK_BYTES]))
+
+    # ---- the stop
+
+    def stop(self, *, with_drain: bool) -> None:
+        """Under systemd, SIGTERM comes together with the parent's request. So a second one changes nothing."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self._mailbox.stop_reading()  # the parent takes back what waits there
+            self._beat()
+            self._draining = self._drain() if with_drain else succeed(None)
+            self._draining.addBoth(lambda _drained: self._close())
+        elif self._draining is not None and not with_drain:
+            self._draining.cancel()
+
+    def _drain(self) -> Deferred[None]:
+        return self._front_ends[0].drain(others=self._front_ends[1:]) if self._front_ends else succeed(None)
+
+    def _close(self) -> None:
+        self._draining = None
+        for starting in self._starting:
+            starting.cancel()
+        if self._router:
+            self._router.stop()
+        stopped = Deferred.fromCoroutine(stop_all(self._front_ends))
+        stopped.addBoth(lambda _stopped: self._reactor.callLater(LAST_ANSWERS_S, os._exit, 0))
 
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:

@@ -14,6 +14,6 @@ if __name__ == "__main__":
     if sys.argv[2] != __version__:
         sys.exit(f"znoded {__version__} is installed, but {sys.argv[2]} is running: restart it")
 
-    from znoded.daemon.worker_process import run
+    from znoded.daemon.worker import run
 
     run()

@@ -14,8 +14,7 @@ from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, 
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
-from znoded.proxy.feed.feed import Feed
-from znoded.proxy.feed.metrics import sync_metrics
+from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.server.hooks import TreeObserver
 from znoded.status.server_view import AvailabilityView, Ensemble, ListenersView, Peer, StateView
 from znoded.tree import reconfig

@@ -1,21 +1,90 @@
-"""A proxy's upstream as the four-letter words, the metrics and the web page show it."""
+"""What a proxy reports about itself: its readiness, its name, and its upstream in words, metrics and the web page."""
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator, Mapping
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
 
 from znoded import __version__
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info, zookeeper_only
+from znoded.net.reactor.interface import Reactor
 from znoded.proxy.feed.cluster_proxies import listed_proxies
-from znoded.proxy.feed.feed import Feed
-from znoded.proxy.feed.metrics import sync_metrics
+from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.proxy.feed.wire import ProxyStatus, index_of
-from znoded.proxy.health import ProxyHealth
-from znoded.proxy.identity import ProxyIdentity
 from znoded.proxy.upstream import Upstream
+from znoded.server.availability import DRAINING, Availability
+from znoded.server.connection import NEW
 from znoded.server.metrics import digest_metrics
+from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
 from znoded.server.state import ServerState
+from znoded.status.server_status import first_port
+from znoded.status.server_view import ListenersView, StateView
+
+log = Logger()
+
+
+class ProxyHealth:
+    """Says why the proxy, or one of its cells, is not ready."""
+
+    def __init__(self, state: ServerState, availability: Availability, upstream: Upstream, reactor: Reactor) -> None:
+        self._state = state
+        self._availability = availability
+        self._upstream = upstream
+        self._readiness = Readiness(reactor, upstream.confirm_reads, self._missing)
+        self._failure = ""
+
+    def cell_failed(self, error: BaseException) -> None:
+        """The copy of this cell cannot be trusted. The process goes on, for the clients of the others."""
+        self._availability.serving = False
+        self._failure = f"{str(error) or repr(error)}; restart the proxy to serve this cell again"
+        log.error("the copy of cell {cell} has failed: {failure}", cell=self._state.cell_name, failure=self._failure)
+        self._state.admission.abort(lambda connection: connection.state is not NEW)
+
+    @property
+    def fault(self) -> str:
+        """Why it takes no new clients; empty if it does."""
+        if self._availability.is_draining:
+            return DRAINING
+        return self._missing() if self._availability.turns_clients_away else self._upstream.fault
+
+    def readiness(self) -> Deferred[str]:
+        """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
+        if self._availability.is_draining or self._availability.turns_clients_away:
+            return succeed(self.fault)
+        return self._readiness.look()
+
+    def _missing(self) -> str:
+        if self._failure or self._upstream.fault:
+            return self._failure or self._upstream.fault
+        if not self._availability.serving:
+            return "the proxy is starting or stopping"
+        if self._availability.lacks_link:
+            return "the cluster does not follow ZooKeeper just now; znoded migrate status says why"
+        return f"upstream {self._upstream.address} confirmed no read within {int(PROBE_TIMEOUT_S * 1000)} ms"
+
+
+class ProxyIdentity:
+    """How a proxy is named in the log and in `/proxies`."""
+
+    def __init__(self, state: StateView, listeners: ListenersView) -> None:
+        self._state = state
+        self._listeners = listeners
+        self.host_name = socket.gethostname()
+
+    @property
+    def name(self) -> str:
+        """The name has no control characters, since `mntr` has it on a line."""
+        return "".join(filter(str.isprintable, self._state.config.proxy.name or "")) or self.address
+
+    @property
+    def address(self) -> str:
+        """Where clients reach it, as far as it knows."""
+        port = max(first_port(self._listeners.plain_addresses), first_port(self._listeners.tls_addresses))
+        return f"{self.host_name}:{port}"
 
 
 class UpstreamStatus:

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol, TypeAlias
 
+from znoded.access.rates import Bucket
 from znoded.server.connection import ClientConnection, Received
-from znoded.server.requests.rules import Admit
 from znoded.tree.migration.phases import Listener
+
+#: What `admit` answers: the request goes on and the tree decides (falsy); it goes on and the roles allow it; it waits.
+#: Only a guard in front of the throttle answers REFUSED, and it has replied to the request then.
+UNCHECKED, GRANTED, HELD, REFUSED = range(4)
+#: The verdict, and a lane: an op, a prefix and a bucket. For the rest of its pass over this connection's data, the
+#: pipeline charges requests with that op and prefix to the bucket by itself, which is several times faster.
+Verdict: TypeAlias = tuple[int, int | None, bytes, Bucket]
+#: As `Throttle.admit`. The first argument is the tree's `Tenants`; a guard is called with None too.
+Admit: TypeAlias = Callable[[Any, ClientConnection, int, bytes, int, int], Verdict]
+UNLIMITED = Bucket(math.inf)
+GRANTED_ONCE: Verdict = (GRANTED, None, b"", UNLIMITED)
 
 
 class TreeObserver:

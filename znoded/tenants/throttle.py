@@ -13,8 +13,8 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, WRITES, ClientConnection
-from znoded.server.requests.held import HeldPings
-from znoded.server.requests.rules import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, UNLIMITED, Verdict
+from znoded.server.hooks import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, UNLIMITED, Verdict
+from znoded.server.requests.queue import HeldPings
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged

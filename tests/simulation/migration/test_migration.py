@@ -10,7 +10,7 @@ import pytest
 from tests.simulation.migration.in_place import is_in_place
 from tests.simulation.migration.runs import run
 from tests.zab_raft.core.history import Violation
-from znoded.member import flows
+from znoded.member import application as flows
 from znoded.migrate.checks import comparison
 from znoded.migrate.checks.differences import Kind, differences
 from znoded.migrate.in_place import steps

@@ -9,8 +9,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 
 from znoded.net.reactor.interface import Reactor
-from znoded.proxy.health import ProxyHealth
-from znoded.proxy.status import UpstreamStatus
+from znoded.proxy.status import ProxyHealth, UpstreamStatus
 from znoded.proxy.upstream import Upstream
 from znoded.server.availability import Availability
 from znoded.server.connections import Connections

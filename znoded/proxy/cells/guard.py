@@ -15,7 +15,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Placements, Unplaced, maybe_in
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
-from znoded.server.requests.rules import GRANTED_ONCE, HELD, REFUSED, UNCHECKED, Admit, Verdict
+from znoded.server.hooks import GRANTED_ONCE, HELD, REFUSED, UNCHECKED, Admit, Verdict
 from znoded.server.state import ServerState
 from znoded.tree.moves.state import roots_of, tenant_of
 from znoded.tree.reads import reads_in

@@ -23,7 +23,7 @@ from znoded.proxy.cells.guard import Guard
 from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced
 from znoded.proxy.cells.routes import Caller, Routes, Target
 from znoded.server.connection import NEW, ClientConnection
-from znoded.server.requests.rules import Admit
+from znoded.server.hooks import Admit
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol
 
 from twisted.logger import Logger
@@ -11,6 +11,7 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.feature_level import Level
 from znoded.jute.primitives import LONG
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.backlog import Backlog
@@ -220,3 +221,17 @@ class Feed(TreeObserver):
 
     def _subscribed(self) -> list[Downstream]:
         return [each for each in self._downstreams.values() if each.is_subscribed]
+
+
+def feed_metrics(feed: Feed) -> Iterator[Metric]:
+    """The proxies that follow this process."""
+    direct = sum(not each.via for each in feed.proxies())
+    yield gauge("feed_proxies", direct, "proxies", "Proxies that follow this process", PARENT)
+    yield counter("feed_snapshots", feed.snapshot_count, "snapshots", "Snapshots begun for proxies", PARENT)
+    yield counter("feed_slow_drops", feed.dropped_count, "proxies", "Disconnected for not keeping up", PARENT)
+
+
+def sync_metrics(feed: Feed, from_log: int = 0, from_snapshot: int = 0) -> Iterator[Metric]:
+    """The syncs of the proxies that follow this process, added to those of members that it has led."""
+    yield counter("diff_count", from_log + feed.resumed_count, "syncs", "Servers synced without a snapshot", PARENT)
+    yield counter("snap_count", from_snapshot + feed.snapshot_count, "syncs", "Servers synced by a snapshot", PARENT)

@@ -30,13 +30,12 @@ from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, Cli
 from znoded.server.delivery.flusher import Flusher
 from znoded.server.delivery.receipts import Receipts
 from znoded.server.handshake import Handshake
-from znoded.server.hooks import Hooks
+from znoded.server.hooks import GRANTED_ONCE, HELD, Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.requests.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.requests.queue import RequestQueue
 from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
-from znoded.server.requests.rules import GRANTED_ONCE, HELD
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput

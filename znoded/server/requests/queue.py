@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import partial
 
+from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
-from znoded.jute.ops import Op
+from znoded.jute.ops import PING_XID, Op
+from znoded.jute.primitives import INT
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
-from znoded.server.requests.held import HeldPings
+from znoded.server.replies import reply_frame
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
 
+_PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 #: Between two looks for pings, at most.
 LOOK_S = 0.25
 #: Long requests wait in the lane of their op. These also wait for room for their replies.
@@ -24,6 +28,57 @@ LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}
 
 #: As `Pipeline.serve`.
 Serve = Callable[[Received, bool, float, Hashable], None]
+
+
+class HeldPings:
+    """Answers pings ahead of the requests that a connection keeps, as their fixed xid allows. Offsets are in `kept`."""
+
+    __slots__ = ("_connection", "_searched", "_walked", "mark")
+
+    def __init__(self, connection: ClientConnection, mark: int = 0) -> None:
+        self._connection = connection
+        #: An offset of the caller's, which moves when pings before it are removed.
+        self.mark = mark
+        #: Where the frames begin that were not walked yet, and where the search for a ping goes on.
+        self._walked = self._searched = 0
+
+    def answer(self, zxid: int, is_due: bool) -> bool:
+        """Answer those that have come, and return whether there were any.
+
+        The pings of a connection that is not read are out of reach: it gets one reply if that `is_due`.
+        """
+        connection = self._connection
+        count = self._take() or int(is_due and not connection.is_reading and not connection.is_blocked)
+        if count:
+            for _ in range(count):
+                connection.put(reply_frame(PING_XID, zxid, ErrorCode.OK))
+            connection.flush()
+            connection.go_on()
+        return bool(count)
+
+    def _take(self) -> int:
+        """Remove the pings and count them. Frames are walked only up to what looks like one."""
+        kept = self._connection.kept
+        assert kept is not None
+        last = kept.rfind(_PING, self._searched)
+        pings, position = 0, self._walked
+        parts: list[bytearray] = []
+        part_start = position
+        while position <= last:
+            (length,) = INT.unpack_from(kept, position)
+            if length < 0:
+                break  # the pipeline closes the connection when it gets here
+            if kept.startswith(_PING, position):
+                self.mark -= max(0, min(len(_PING), self.mark - (position - pings * len(_PING))))
+                pings += 1
+                parts.append(kept[part_start:position])
+                part_start = position + len(_PING)
+            position += INT.size + length
+        if pings:
+            kept[self._walked : part_start] = b"".join(parts)
+        self._walked = position - pings * len(_PING)
+        self._searched = max(self._walked, len(kept) - len(_PING) + 1)
+        return pings
 
 
 @dataclass(slots=True)

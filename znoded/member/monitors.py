@@ -1,27 +1,58 @@
-"""`DATA/.catching-up` exists while a member that has started cannot be counted on, though its cluster is there.
-
-It is for a health check that is a scheduler's only probe, as in a container image. That must hold a rolling update
-back until the member votes. But it must pass without a quorum, and must not fail later: the scheduler would restart
-the member.
-"""
+"""The monitors that already run while a member of a cluster starts: of its volume, its peers and its catch-up."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
 from twisted.internet.task import LoopingCall
+from twisted.internet.threads import deferToThreadPool
 
 from znoded.net.reactor.interface import Reactor
 from znoded.volume import CATCHING_UP_FILE
+from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 
-CHECK_S = 0.2
+VOLUME_CHECK_S = 0.25
+MARKER_CHECK_S = 0.2
 #: So long a member looks for its cluster before it takes it to be absent.
 SEARCH_S = 3.0
 PEER_WAIT_CHECK_S = 0.1
+
+
+class VolumeWatch:
+    """Restarts a member under which another volume is mounted, so that it never writes into another member's files.
+
+    One that waits to rejoin thus also finds a log that was only missing. It reads in a thread: a volume may hang.
+    """
+
+    def __init__(self, replica: Replica, reactor: Reactor) -> None:
+        self._replica = replica
+        self._reactor = reactor
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = reactor
+
+    def start(self) -> None:
+        self._timer.start(VOLUME_CHECK_S, now=False)
+
+    def stop(self) -> None:
+        if self._timer.running:
+            self._timer.stop()
+
+    def _check(self) -> Any:
+        if not (self._replica.has_entered or self._replica.waits_for_peers):
+            return None
+        directory = self._replica.directory
+        looking = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), directory.has_other_files)
+        return looking.addCallback(self._looked, directory, directory.has_old_files)
+
+    def _looked(self, has_other_files: bool, directory: DataDirectory, had_old_files: bool) -> None:
+        if has_other_files and self._timer.running and had_old_files == directory.has_old_files:
+            self._replica.fail(FilesChanged(f"other files have appeared in {directory.path}; starting again on them"))
 
 
 class PeerWait:
@@ -49,7 +80,12 @@ class PeerWait:
 
 
 class StartMarker:
-    """Done once the member has its role, and a read was confirmed."""
+    """Keeps `DATA/.catching-up` while the cluster is there, until the member has its role and a read was confirmed.
+
+    The file is for a health check that is a scheduler's only probe, as in a container image. That must hold a rolling
+    update back until the member votes. But it must pass without a quorum, and must not fail later: the scheduler would
+    restart the member.
+    """
 
     def __init__(self, data_dir: str, replica: Replica, reactor: Reactor) -> None:
         self._path = os.path.join(data_dir, CATCHING_UP_FILE)
@@ -63,7 +99,7 @@ class StartMarker:
 
     def start(self) -> None:
         self._mark(True)
-        self._timer.start(CHECK_S, now=False)
+        self._timer.start(MARKER_CHECK_S, now=False)
 
     def stop(self) -> None:
         if self._timer.running:

@@ -1,0 +1,178 @@
+"""The parts of a replica's `Application` beside its state machine: flows, digests, membership and leadership."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Sequence
+
+from znoded.feature_level import Level
+from znoded.jute.ops import Op
+from znoded.member.membership import TreeMembership, plan_change, refused_change, roster_command
+from znoded.net.reactor.interface import wall_ms
+from znoded.proxy.feed.feed import Feed
+from znoded.server.monitors.alarms import Alarms
+from znoded.server.state import ServerState, tree_options
+from znoded.tree import reconfig
+from znoded.tree.commands import (
+    ATTACH,
+    EXPIRY_SEQUENCE,
+    FLOW_KEY,
+    HEAD,
+    SESSION_SLICE,
+    TIME_BYTES,
+    TXN,
+    Command,
+    with_time,
+)
+from znoded.tree.migration.begin import is_unborn
+from znoded.tree.migration.commands import begin
+from znoded.tree.migration.state import Phase
+from znoded.tree.proposals import new_term
+from znoded.tree.tree import Tree
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.replica.machine import Flow, Plan
+from znoded.zab_raft.replica.replica import Replica
+
+SMALL_BYTES = 4096
+#: For each byte of a multi or a transaction: a megabyte may be 30,000 operations.
+MULTI_WEIGHT = 16
+
+_OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
+_SET_MEMBERSHIP, _LEGACY_TXN = int(Command.SET_MEMBERSHIP), int(Command.LEGACY_TXN)  # every command comes by
+_SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
+#: The last byte of a command's op, which tells these from all others, and is the quickest to get at.
+_OP_OFFSET = HEAD.size - 5
+_MANY_OPERATIONS = frozenset({Op.MULTI & 0xFF, TXN & 0xFF})
+SECRET_BYTES = 32
+
+
+def flow_of(command: bytes) -> Flow | None:
+    """A flow is one attach of one session; the servers' own commands are another.
+
+    Expiries and sweeps never wait. There is one for each session or znode, but a sweep is repeated until it is applied.
+    """
+    _, _, _, sequence, op, _ = HEAD.unpack_from(command)
+    if op == _SET_MEMBERSHIP:
+        return Flow(b"roster", is_write=False)
+    if op == _LEGACY_TXN:
+        return _OWN_FLOW  # ZooKeeper has ordered these, whichever sessions they answer
+    if op == Op.DELETE_CONTAINER or (op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE):
+        return None
+    return Flow(command[FLOW_KEY], is_write=op not in _SESSION_OPS)
+
+
+def weight_of(commands: Sequence[bytes]) -> int:
+    """Small single writes weigh nothing: the limit on the number of outstanding writes bounds their time."""
+    weight = 0
+    for command in commands:
+        if command[_OP_OFFSET] in _MANY_OPERATIONS:
+            weight += MULTI_WEIGHT * len(command)
+        elif len(command) > SMALL_BYTES:
+            weight += len(command)
+    return weight
+
+
+class DigestReports:
+    """A `DigestListener` that passes the results on to proxies and to the alarms."""
+
+    def __init__(self, feed: Feed, alarms: Alarms) -> None:
+        self._feed = feed
+        self._alarms = alarms
+
+    @property
+    def has_proxies(self) -> bool:
+        return self._feed.has_subscribers
+
+    @property
+    def diverged_proxies(self) -> int:
+        return self._feed.diverged_count
+
+    def digest_begun(self, index: int) -> None:
+        self._feed.digest_begun(index)
+
+    def digest_settled(self, index: int, value: int) -> None:
+        self._feed.digest_settled(index, value)
+
+    def member_diverged(self, number: int, index: int) -> None:
+        self._alarms.found(f"member {number}", index)
+
+
+class ReconfigPlanner:
+    """A `MembershipPlanner` for ZooKeeper's reconfig. `may_log()` says whether a refusal is logged."""
+
+    refused_change = staticmethod(refused_change)
+    original = staticmethod(reconfig.original)
+
+    def __init__(self, tree: Tree, configuration: Callable[[], Configuration], may_log: Callable[[], bool]) -> None:
+        self._tree = tree
+        self._roster = TreeMembership(tree)
+        self._configuration = configuration
+        self._may_log = may_log
+
+    @property
+    def roster(self) -> Membership:
+        return self._roster.current
+
+    def bootstrap(self, roster: Membership) -> None:
+        self._roster.bootstrap(roster)
+
+    def plan_change(self, command: bytes) -> Plan | bytes:
+        return plan_change(self._tree, self._configuration(), command, self._may_log)
+
+
+class Leadership:
+    """A `LeaderListener`: makes the commands of a new leader, and reacts to an election."""
+
+    #: A command begins with its time.
+    stamp_bytes = TIME_BYTES
+
+    def __init__(
+        self,
+        state: ServerState,
+        replica: Replica,
+        on_lead: Callable[[], None],
+        on_new_leader: Callable[[int], None],
+        on_reached: Callable[[], None],
+    ) -> None:
+        """`on_lead()`: this member begins to lead. `on_new_leader(now_ms)`: the cluster has elected one.
+
+        `on_reached()` follows that, and each reconnect to the leader.
+        """
+        self._state = state
+        self._tree = state.tree
+        self._replica = replica
+        self._on_lead = on_lead
+        self._on_new_leader = on_new_leader
+        self._on_reached = on_reached
+
+    def lead(self, term: int) -> list[bytes]:
+        self._on_lead()
+        self._state.sessions.grant_all(self._state.monotonic_ms())
+        birth = []
+        if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
+            self._replica.require_level(Level.ONE_ENGINE)
+            birth.append(begin(wall_ms(), Phase.FOLLOWING, term))
+        if self._replica.standalone:
+            return [*birth, self.new_term()]  # and /zookeeper/config stays empty
+        return [*birth, self.new_term(), roster_command(self._tree, wall_ms())]
+
+    def new_term(self) -> bytes:
+        secret, options = secrets.token_bytes(SECRET_BYTES), tree_options(self._state.config)
+        return new_term(wall_ms(), self._replica.term, secret, options, self._replica.required_level)
+
+    def leader_changed(self, leader: int, term: int) -> None:
+        if self._replica.has_leader and not self._replica.standalone:  # the leader's number may be 0
+            self._on_new_leader(self._state.monotonic_ms())
+            self._on_reached()
+
+    def leader_reached(self) -> None:
+        self._on_reached()
+
+    def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
+        """Not below level 2, where a member recognises its own commands only if they are unchanged."""
+        return with_time(commands, wall_ms()) if self._replica.required_level >= Level.ONE_ENGINE else commands
+
+    def count_clients(self, commands: list[bytes]) -> int:
+        """A client is a session."""
+        return len({command[SESSION_SLICE] for command in commands})
