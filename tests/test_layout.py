@@ -132,6 +132,44 @@ def test_the_server_does_not_import_the_raft_replica() -> None:
     assert PACKAGE / "zab_raft" / "replica" / "replica.py" not in to_visit
 
 
+def test_the_front_end_imports_no_feature() -> None:
+    """It knows them only as `Hooks`. The layers keep the same out of server/."""
+    features = {"api", "backup", "tenants", "admin", "proxy", "member", "migrate", "daemon"}
+    assert not features & MAY_IMPORT["server"]
+    assert not features & set(map(package_of, modules_imported_by(PACKAGE / "daemon" / "front_end.py")))
+
+
+def later_variables(function: ast.FunctionDef | ast.AsyncFunctionDef) -> Iterator[str]:
+    """The variables, and in a constructor the attributes, that a closure names before they are first assigned."""
+    kinds = ast.Name | ast.Attribute if function.name == "__init__" else ast.Name
+    assigned = {node.arg: 0 for node in ast.walk(function) if isinstance(node, ast.arg)}
+    for statement in ast.walk(function):
+        if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
+            stored = (node for node in ast.walk(statement) if isinstance(node, kinds) and type(node.ctx) is ast.Store)
+            for name in map(ast.unparse, stored):
+                assigned[name] = min(assigned.get(name, statement.end_lineno), statement.end_lineno)
+    for closure in ast.walk(function):
+        if closure is not function and isinstance(closure, ast.Lambda | ast.FunctionDef | ast.AsyncFunctionDef):
+            named = [node for node in ast.walk(closure) if isinstance(node, kinds)]
+            own = {ast.unparse(node) for node in named if type(node.ctx) is ast.Store}
+            yield from (name for name in set(map(ast.unparse, named)) - own if assigned.get(name, 0) >= closure.lineno)
+
+
+def test_no_closure_of_the_assembly_names_a_later_variable() -> None:
+    """Where two parts need each other, the lower one is built first and gets a listener at its start."""
+
+    def found_in(source):
+        return list(later_variables(ast.parse(source).body[0]))
+
+    def late_names(path):
+        functions = (node for node in nodes_of(path) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
+        return [f"{function.name} names {name}" for function in functions for name in later_variables(function)]
+
+    assert found_in("def f():\n a = A(lambda: b)\n b = B(lambda: a)") == ["b"]
+    assert found_in("def __init__(self):\n self.a = A(lambda: self.a)") == ["self.a"]
+    assert not findings([path for path in SOURCES if package_of(path) == "daemon"], late_names)
+
+
 def test_private_names_of_twisted_are_used_in_net_only() -> None:
     """They are told from ours by their camel case."""
 
