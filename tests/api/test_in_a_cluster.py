@@ -126,7 +126,7 @@ def jump_once(house: FollowersApi, monkeypatch: pytest.MonkeyPatch) -> None:
             raise Compacted(1)
         return changes(*arguments)
 
-    monkeypatch.setattr(history, "changes", fail_once)
+    monkeypatch.setattr(type(history), "changes", staticmethod(fail_once))
 
 
 def test_streams_look_for_what_a_jump_of_the_state_left_out(
@@ -172,13 +172,13 @@ def test_streams_wait_while_the_history_cannot_be_read(house: FollowersApi, monk
     def fail(*_: int) -> Any:
         raise Unreadable
 
-    monkeypatch.setattr(history, "changes", fail)
+    monkeypatch.setattr(type(history), "changes", staticmethod(fail))
     revision = house.put("/a")
     late = house.dial()
     late.send(f"watch?prefix=/a&after={revision}")
     house.settle()
     assert not stream.is_answered
-    monkeypatch.setattr(history, "changes", changes)
+    monkeypatch.setattr(type(history), "changes", staticmethod(changes))
     house.pass_time(0.5)
     assert [line["revision"] for line in stream.lines()] == [revision]
     assert [line["type"] for line in late.lines()] == ["progress"]
@@ -195,7 +195,7 @@ def test_a_stream_whose_past_is_gone_is_ended_with_the_oldest_there_is(
     def fail(*_: int) -> Any:
         raise Compacted(house.member.state.zxid)
 
-    monkeypatch.setattr(house.member.tree.history, "changes", fail)
+    monkeypatch.setattr(type(house.member.tree.history), "changes", staticmethod(fail))
     house.put("/a")
     house.settle()
     error = stream.lines()[-1]["error"]

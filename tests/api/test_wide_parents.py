@@ -176,7 +176,7 @@ def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHouse, monkeypat
     def fail(*_: object) -> None:
         raise Unreadable("for now")
 
-    monkeypatch.setattr(wide.member.tree.history, "changes", fail)
+    monkeypatch.setattr(type(wide.member.tree.history), "changes", staticmethod(fail))
     assert wide.refused("lock/info", {"lock": LOCK}) == "busy"
 
 
@@ -225,7 +225,7 @@ def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHouse, monkey
         return changes(*arguments)
 
     observing = wide.site.feed
-    monkeypatch.setattr(wide.member.tree.history, "changes", fail_once)
+    monkeypatch.setattr(type(wide.member.tree.history), "changes", staticmethod(fail_once))
     delete(wide, f"{LOCK}/x-0000000003")
     wide.pass_time(1)
     assert leaders(observer) == [None]
