@@ -8,7 +8,7 @@ from functools import partial
 
 from twisted.application.service import MultiService
 
-from znoded.access.sasl_users import with_reloaded_users
+from znoded.access.logins import with_reloaded_users
 from znoded.config.options import PROXY_OPTIONS
 from znoded.config.protections import protection_warnings
 from znoded.config.proxy_file import load_proxy

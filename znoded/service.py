@@ -9,7 +9,7 @@ from functools import partial
 
 from twisted.application.service import MultiService
 
-from znoded.access.sasl_users import with_reloaded_users
+from znoded.access.logins import with_reloaded_users
 from znoded.config import data_warnings, load_toml, load_zoo_cfg, parse
 from znoded.config.options import MEMBER_OPTIONS
 from znoded.config.protections import protection_warnings

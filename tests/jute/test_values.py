@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import AUTH_XID, NOTIFICATION_XID, PING_XID, SET_WATCHES_XID, CreateFlags, Op, Perm
 
 
@@ -27,3 +27,7 @@ def test_create_flags_are_0_to_6() -> None:
 def test_all_permissions_are_the_five_bits() -> None:
     assert Perm.READ | Perm.WRITE | Perm.CREATE | Perm.DELETE | Perm.ADMIN == Perm.ALL
     assert int(Perm.ALL) == 31
+
+
+def test_a_refusal_carries_its_error_code() -> None:
+    assert Refused(ErrorCode.NO_AUTH).err is ErrorCode.NO_AUTH

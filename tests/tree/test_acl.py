@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.tree.world import OPEN, only, world
+from znoded.jute.errors import Refused
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import JuteError
 from znoded.jute.records import Acl
 from znoded.tree.acl import SUPER, allowed, digest_id, fix_acl, redacted
 from znoded.tree.options import TreeOptions
-from znoded.tree.refusal import Refused
 
 PLAIN = TreeOptions()
 ALL_SCHEMES = TreeOptions(sasl_ids=True, x509_ids=True)

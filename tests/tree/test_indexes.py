@@ -15,12 +15,11 @@ from znoded.jute.records import Acl
 from znoded.tree import indexes, lock_delay, reads
 from znoded.tree.acl import SUPER, LongAcl, allowed, encode_acl, indexed, size_bytes
 from znoded.tree.commands import Command
-from znoded.tree.contenders import distance, is_shared
 from znoded.tree.indexes import Totals
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.migration.pieces import load_piece, removal_item
 from znoded.tree.paths import nearest
-from znoded.tree.sequence import sequence_of
+from znoded.tree.sequence import distance, is_shared, sequence_of
 from znoded.tree.tables import take_everything
 from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import data_bytes_of, owner_of

@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.tree.world import SEQUENTIAL, World, create, delete
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.records import Acl
 from znoded.tree.acl import fix_acl
 from znoded.tree.options import TreeOptions
-from znoded.tree.refusal import Refused
 from znoded.tree.tree import Tree
 
 TEN_BYTES = TreeOptions(children_bytes=10)

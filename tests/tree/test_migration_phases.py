@@ -10,7 +10,7 @@ from tests.migrate import zookeeper_files as files
 from tests.tree.following import CHECK, EPOCH, FIRST, NEW, OLD, Following, failed, multi
 from tests.tree.world import CHANGED, START_MS
 from znoded.feature_level import UpgradeNeeded
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.records import CreateRequest, ReconfigRequest
@@ -32,7 +32,6 @@ from znoded.tree.proposals import (
     sweep_node,
 )
 from znoded.tree.reconfig import CONFIG, check_request
-from znoded.tree.refusal import Refused
 from znoded.tree.sessions import password_if_not_over, zookeeper_password
 from znoded.tree.znode import data_of, mzxid_of
 from znoded.zab_raft.membership.members import Membership

@@ -8,11 +8,10 @@ from tests.jute.factory import i8, string
 from tests.tree.tables import state
 from tests.tree.world import World
 from znoded.config import parse
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree.commands import Command
 from znoded.tree.create import check_limits
 from znoded.tree.options import REPLICATED, TreeOptions
-from znoded.tree.refusal import Refused
 from znoded.tree.tree import Tree
 
 OTHERS = TreeOptions(

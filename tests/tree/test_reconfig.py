@@ -7,7 +7,7 @@ import pytest
 from tests.jute.factory import i4, i8, string
 from tests.tree.tables import Checkpoint, state
 from tests.tree.world import CHANGED, Client, World, world
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
@@ -15,7 +15,6 @@ from znoded.tree.commands import Command, encode_command, encode_identities
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import CONFIG, Asked, check_request, check_rights, original
-from znoded.tree.refusal import Refused
 
 FIRST = b"server.1=a:1:2:participant;a:3\n"
 SECOND = FIRST + b"server.9=b:1:2:observer;b:3\n"

@@ -10,7 +10,7 @@ from tests.tree.world import OPEN, Client, World, only, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, SetAclRequest
-from znoded.tree import shared_acls
+from znoded.tree import acl as acl_module
 
 
 def test_only_the_aversion_moves_and_nothing_fires(house: World, client: Client) -> None:
@@ -96,4 +96,4 @@ def test_requested_acls_are_remembered_within_a_bound(house: World, client: Clie
     client.create(b"/a")
     for number in range(40):
         client.set_acl(b"/a", (*OPEN, *only(b"digest", b"%d:%s" % (number, b"h" * 20_000))))
-    assert 0 < len(house.tree.shared_acls._requested) * 2 * 20_000 < 2 * shared_acls.MAX_REQUESTED_BYTES
+    assert 0 < len(house.tree.shared_acls._requested) * 2 * 20_000 < 2 * acl_module.MAX_REQUESTED_BYTES

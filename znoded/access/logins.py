@@ -1,12 +1,14 @@
-"""The rules that hold on every listener: who is a superuser, and which login `auth.require` demands."""
+"""Who may log in, on every listener: the SASL users, the superusers, and the login that `auth.require` demands."""
 
 from __future__ import annotations
 
 import hmac
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from znoded.config import AuthConfig
+from znoded.config import AuthConfig, Config, ConfigError
 from znoded.login_schemes import SASL
+from znoded.net.reloaded import Reloaded
 from znoded.tree.acl import SUPER, Identity
 
 
@@ -37,3 +39,34 @@ def has_required(identities: Iterable[Identity], config: AuthConfig) -> bool:
 def what_is_required(config: AuthConfig) -> str:
     """For the message of a refusal."""
     return f"a login with {' or '.join(config.require)} is required (auth.require)"
+
+
+def with_reloaded_users(config: Config, paths: Sequence[str], load: Callable[[], Config]) -> Config:
+    """`config`, whose SASL users follow the files that `load` reads. Nothing else is taken from them again."""
+    if not config.auth.sasl_users:
+        return config
+
+    def users() -> Mapping[str, str]:
+        try:
+            found = load().auth.sasl_users
+        except ConfigError as error:
+            raise ValueError(" ".join(str(error).split())) from error
+        if not found:  # whether there are any decides which ACLs are valid
+            raise ValueError(f"{paths[-1]} has no SASL users; switching SASL off takes a restart")
+        return found
+
+    return replace(config, auth=replace(config.auth, sasl_users=_Users(Reloaded(paths, users))))
+
+
+class _Users(Mapping[str, str]):
+    def __init__(self, users: Reloaded[Mapping[str, str]]) -> None:
+        self._users = users
+
+    def __getitem__(self, name: str) -> str:
+        return self._users.current()[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._users.current())
+
+    def __len__(self) -> int:
+        return len(self._users.current())

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from znoded.tree.contenders import is_shared
 from znoded.tree.lock_delay import KEPT
+from znoded.tree.sequence import is_shared
 
 #: The first pattern that fits the end of a name decides. Each is followed by the sequence number.
 _RECIPES = tuple(

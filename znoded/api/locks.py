@@ -23,11 +23,11 @@ from znoded.api.turns import Turns
 from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
-from znoded.tree.contenders import is_shared
 from znoded.tree.history.block import DELETED
 from znoded.tree.history.history import CATCH_UP_BYTES
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
+from znoded.tree.sequence import is_shared
 from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, version_of

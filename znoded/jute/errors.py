@@ -1,4 +1,4 @@
-"""Error codes of reply headers and multi results (protocol facts 3).
+"""Error codes of reply headers and multi results (protocol facts 3), and the exception that carries one.
 
 Clients break on a number they do not know (Kazoo's connection thread ends, Java meets a null pointer), so nothing
 outside this table may be sent. Codes that only clients make for themselves are left out.
@@ -38,3 +38,14 @@ class ErrorCode(IntEnum):
     SESSION_CLOSED_REQUIRE_AUTH = -124
     QUOTA_EXCEEDED = -125
     THROTTLED_OP = -127
+
+
+class Refused(Exception):
+    """`Refused(err)`: the request is not carried out and changes nothing."""
+
+    args: tuple[ErrorCode]
+
+    @property
+    def err(self) -> ErrorCode:
+        """The code for its reply."""
+        return self.args[0]

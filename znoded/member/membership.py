@@ -14,13 +14,12 @@ from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.feature_level import Level
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import wall_ms
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
 from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights
-from znoded.tree.refusal import Refused
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core import errors as core_errors
 from znoded.zab_raft.core.configuration import Configuration

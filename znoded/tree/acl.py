@@ -1,4 +1,4 @@
-"""Access control: who is who, what an ACL allows, and which ACLs may be stored (protocol facts 6)."""
+"""ACLs: what one allows, which may be stored, how equal ones are shared, and how ids are shown (protocol facts 6)."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ import base64
 import hashlib
 import hmac
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import TypeAlias
 
 from znoded.feature_level import CURRENT
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import JuteError, readable
 from znoded.jute.records import ACL_VECTOR, Acl
 from znoded.login_schemes import AUTH, IP, SCHEMES, SUPERUSER, WORLD, Match, parse_address, parse_network, scheme_of
 from znoded.tree.options import TreeOptions
-from znoded.tree.refusal import Refused
 
 #: A scheme and an id in it, as a connection has gained them: ("ip", its address), ("digest", "user:hash").
 Identity: TypeAlias = tuple[bytes, bytes]
@@ -233,3 +233,64 @@ def size_bytes(acl: Acls) -> int:
     for _, _, acl_id in acl:
         total_bytes += len(acl_id or b"") + 32
     return total_bytes
+
+
+#: Of the requests that are remembered, by `size_bytes`.
+MAX_REQUESTED_BYTES = 256 * 1024
+
+
+@dataclass(slots=True)
+class _Shared:
+    acl: Acls
+    znodes: int = 0
+
+
+class SharedAcls:
+    """The estimate of the tree's memory relies on it, and counts each ACL once."""
+
+    def __init__(self) -> None:
+        self._by_acl: dict[Acls, _Shared] = {}
+        #: By the id of a requested ACL and the sender's identities: that ACL, which keeps its id taken, and the result.
+        self._requested: dict[tuple[int, Identities], tuple[Acls | None, Acls | None]] = {}
+        self._requested_bytes = 0
+        self._options: TreeOptions | None = None
+
+    def requested(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
+        """What is stored for the ACL of a request. Raises as `fix_acl`, whose result depends on its arguments alone."""
+        key = id(acl), identities  # a new level always comes with a new object for the options
+        known = self._requested.get(key) if options is self._options else None
+        if known is None:
+            fixed = fix_acl(acl, identities, options, level)
+            if options is not self._options or self._requested_bytes > MAX_REQUESTED_BYTES:
+                self._requested, self._requested_bytes, self._options = {}, 0, options
+            known = self._requested[key] = acl, self.stored(fixed)
+            self._requested_bytes += size_bytes(acl or ()) + size_bytes(fixed)
+            self._requested_bytes += sum(len(name) + 32 for _, name in identities)
+        return known[1]
+
+    def znodes_with(self, acl: Acls) -> int:
+        shared = self._by_acl.get(acl)
+        return shared.znodes if shared else 0
+
+    def stored(self, acl: Acls) -> Acls | None:
+        """The object that znodes have, or else would get; None for the open ACL."""
+        if acl == OPEN_ACL:
+            return None
+        shared = self._by_acl.get(acl)
+        return shared.acl if shared else indexed(acl)
+
+    def add(self, acl: Acls) -> Acls:
+        """One more znode has it. Returns the object to keep."""
+        shared = self._by_acl.get(acl)
+        if shared is None:
+            acl = indexed(acl)
+            shared = self._by_acl[acl] = _Shared(acl)
+        shared.znodes += 1
+        return shared.acl
+
+    def remove(self, acl: Acls) -> None:
+        """One znode less has it."""
+        shared = self._by_acl[acl]
+        shared.znodes -= 1
+        if not shared.znodes:
+            del self._by_acl[acl]

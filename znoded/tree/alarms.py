@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader, encode_long, encode_ustring, encode_vector
 from znoded.tree.commands import Command, encode_command
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags, EventType
 from znoded.jute.primitives import INT, JuteError
 from znoded.jute.stat import STAT
@@ -12,7 +12,6 @@ from znoded.tree import keyspace, memory, quota
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, check_name, is_plain_name
-from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError
 from znoded.tree import quota
 from znoded.tree.acl import DELETE
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.paths import NUL, parent_of
-from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import path_and_version
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
 from znoded.tree.znode import (

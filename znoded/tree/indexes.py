@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from znoded.jute.primitives import INT
 from znoded.path_index import PathIndex
 from znoded.tree.acl import size_bytes
-from znoded.tree.contenders import Contenders
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.paths import parent_of
 from znoded.tree.pulse import paced
+from znoded.tree.sequence import Contenders
 from znoded.tree.znode import STAT_BYTES, data_bytes_of
 
 if TYPE_CHECKING:

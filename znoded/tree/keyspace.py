@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree import memory
 from znoded.tree.acl import Acls, size_bytes
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

@@ -16,12 +16,11 @@ from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
 from znoded.tree import quota
-from znoded.tree.contenders import distance, is_shared
 from znoded.tree.delete import remove_node
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.moves.state import Phase
 from znoded.tree.paths import parent_of
-from znoded.tree.sequence import sequence_of
+from znoded.tree.sequence import distance, is_shared, sequence_of
 from znoded.tree.znode import (
     STAT_BYTES,
     data_bytes_of,

@@ -10,11 +10,10 @@ import struct
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls, size_bytes
 from znoded.tree.commands import Command, encode_command
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_int
@@ -17,7 +17,6 @@ from znoded.tree.acl import READ
 from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.paths import check_path
-from znoded.tree.refusal import Refused
 from znoded.tree.request_fields import CHECK, CREATE_TTL, DELETE, SET_DATA, multi_ops
 from znoded.tree.set_data import set_data
 from znoded.tree.undo import Undo

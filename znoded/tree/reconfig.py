@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import ReconfigRequest
@@ -18,7 +18,6 @@ from znoded.login_schemes import OPERATOR
 from znoded.tree import quota
 from znoded.tree.acl import WRITE, Identity, allowed
 from znoded.tree.commands import HEAD, HEAD_BYTES, Command
-from znoded.tree.refusal import Refused
 from znoded.tree.znode import data_bytes_of, with_data, with_version
 
 if TYPE_CHECKING:

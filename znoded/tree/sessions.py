@@ -7,12 +7,11 @@ from collections.abc import Set
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import LONG, Reader
 from znoded.tree import lock_delay
 from znoded.tree.delete import remove_node
 from znoded.tree.history.authors import Cause, encode_author, with_cause
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader
 from znoded.jute.records import SetAclRequest
 from znoded.tree import keyspace, memory
 from znoded.tree.acl import ADMIN
 from znoded.tree.history.block import ChangeKind, kept_acl
 from znoded.tree.paths import check_path
-from znoded.tree.refusal import Refused
 from znoded.tree.tenants.writes import check_overhead
 from znoded.tree.znode import aversion_of, stat_of, with_next_aversion
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import INT, JuteError
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import WRITE
 from znoded.tree.history.block import DATA_CHANGED
 from znoded.tree.paths import check_path
-from znoded.tree.refusal import Refused
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
 from znoded.tree.znode import (

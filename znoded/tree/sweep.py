@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import remove_node
 from znoded.tree.history.authors import Cause, encode_author
 from znoded.tree.moves.state import Phase
-from znoded.tree.refusal import Refused
 from znoded.tree.znode import mtime_of, mzxid_of, pzxid_of
 
 if TYPE_CHECKING:

@@ -26,13 +26,12 @@ from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts
-from znoded.tree.acl import Acls, encode_acl
+from znoded.tree.acl import Acls, SharedAcls, encode_acl
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
 from znoded.tree.paths import names_bytes
 from znoded.tree.sessions import Session
-from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.tenants.state import Tenants
 from znoded.tree.znode import NO_OWNER_BYTES, OWNER_SLICE, owner_of
 

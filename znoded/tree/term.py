@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader
 from znoded.tree import keyspace
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree

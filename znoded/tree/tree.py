@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from znoded import __version__
 from znoded.feature_level import Level, UpgradeNeeded
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, JuteError, encode_buffer
 from znoded.jute.stat import STAT
@@ -28,6 +28,7 @@ from znoded.tree.acl import (
     Identities,
     Identity,
     LongAcl,
+    SharedAcls,
     allowed,
 )
 from znoded.tree.child_lists import ChildLists
@@ -59,11 +60,9 @@ from znoded.tree.pulse import no_pulse
 from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
 from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_roster
-from znoded.tree.refusal import Refused
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
-from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.sweep import delete_container
 from znoded.tree.tenants.state import Tenants, is_policy_path
 from znoded.tree.tenants.writes import check_frozen

@@ -9,7 +9,7 @@ import operator
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import SetDataRequest
@@ -18,7 +18,6 @@ from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.history.authors import Cause, with_cause
 from znoded.tree.paths import nearest, parent_of
-from znoded.tree.refusal import Refused
 from znoded.tree.sequence import numbered
 from znoded.tree.set_data import set_data
 from znoded.tree.txn_records import (

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from znoded.config import Config
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import Change, Check, Create, CreateSession, Delete, SetAcl, SetData
@@ -19,7 +19,6 @@ from znoded.tree import keyspace, quota
 from znoded.tree.acl import OPEN_ACL, Acls, fix_acl
 from znoded.tree.options import REPLICATED
 from znoded.tree.paths import check_name
-from znoded.tree.refusal import Refused
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import is_policy_path
 from znoded.tree.tree import Tree

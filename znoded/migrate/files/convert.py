@@ -22,11 +22,11 @@ from znoded.migrate.files.state import (
     node_digest,
 )
 from znoded.tree import keyspace, memory, quota
+from znoded.tree.acl import SharedAcls
 from znoded.tree.create import CONTAINER
 from znoded.tree.paths import names_bytes
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import Session, as_long, split_id, zookeeper_password
-from znoded.tree.shared_acls import SharedAcls
 from znoded.tree.tables import mark_all_dirty
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed

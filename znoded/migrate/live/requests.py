@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.fields import Record
 from znoded.jute.multi import MULTI_END, MultiRequest
 from znoded.jute.ops import CreateFlags, Op
@@ -27,7 +27,6 @@ from znoded.login_schemes import AUTH
 from znoded.tree.commands import ATTACH, Command
 from znoded.tree.create import MAX_TTL_MS
 from znoded.tree.migration.commands import Asked
-from znoded.tree.refusal import Refused
 
 PLACEHOLDER = MultiRequest(((Op.CHECK, CheckRequest(b"/", -1)),)).encode()
 _REQUEST_HEADER_BYTES = 8

@@ -14,7 +14,7 @@ from contextlib import suppress
 from itertools import starmap
 from typing import Any, TypeAlias
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.txns import Txn, decode_txn
@@ -30,7 +30,6 @@ from znoded.tree.migration.pieces import load_piece
 from znoded.tree.migration.state import ELSEWHERE, HELD_BYTES_LIMIT, Migration, Phase
 from znoded.tree.migration.txns import Mismatch, apply_txn
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.refusal import Refused
 from znoded.tree.sessions import attach_session, split_id
 from znoded.tree.tree import CLIENT_OPS, Applied, Tree
 

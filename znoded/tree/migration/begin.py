@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader, encode_ustring, readable
 from znoded.tree.commands import Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration.commands import BEGINNING, OPS
 from znoded.tree.migration.state import Migration, Phase
-from znoded.tree.refusal import Refused
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from znoded.feature_level import Level
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader, encode_buffer
 from znoded.tree import keyspace, memory
 from znoded.tree.commands import Command, encode_command
@@ -19,7 +19,6 @@ from znoded.tree.moves import znodes
 from znoded.tree.moves.copy import Item
 from znoded.tree.moves.state import NOTICES, Phase, Placement, decode_sessions, encode_sessions, roots_of, tenant_of
 from znoded.tree.paths import check_name, parent_of
-from znoded.tree.refusal import Refused
 from znoded.tree.tenants.state import Tenants
 from znoded.tree.znode import STAT_BYTES, last_zxid_of, owner_of, parsed_stat
 

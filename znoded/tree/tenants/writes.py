@@ -5,11 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from znoded.feature_level import Level
-from znoded.jute.errors import ErrorCode
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree import memory
 from znoded.tree.acl import DELETE, READ, SUPER
 from znoded.tree.moves.state import tenant_of
-from znoded.tree.refusal import Refused
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 from znoded.tree.tenants.scanner import find_secret
 from znoded.tree.tenants.state import (
