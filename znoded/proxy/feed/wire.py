@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from enum import IntEnum
+from enum import IntEnum, unique
 from io import BytesIO
 from struct import Struct, pack, unpack_from
 from typing import Any, NamedTuple
@@ -33,7 +33,6 @@ CHUNK_BYTES = MIB
 #: A row of the history has the data of a znode before and after a change.
 FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
 MAX_TEXT_CHARACTERS = 200
-SURVEY_LEVEL = Level.HEALING
 #: The `host` of a worker's connection to its parent begins with this.
 WORKER = "worker "
 
@@ -52,6 +51,7 @@ ASSIGNED = Struct(">qq")
 DIGEST = Struct(">qQ")
 
 
+@unique
 class Kind(IntEnum):
     """What a frame carries. A list is a count, the lengths, and the items."""
 
@@ -86,12 +86,17 @@ class Kind(IntEnum):
     STATUS = 18
     #: Text: why the upstream closes the connection.
     CLOSE = 19
-    #: From feature level 4. Long: a log index, at which the proxy is now: it computes the digest of its copy.
+    #: Long: a log index, at which the proxy is now: it computes the digest of its copy.
     DIGEST_REQUEST = 30
-    #: From feature level 4: the cluster's digest at the index of a request, which need not be the upstream's.
+    #: The cluster's digest at the index of a request, which need not be the upstream's.
     DIGEST = 31
-    #: In either direction, if the other end supports `SURVEY_LEVEL`: a message of a `ClusterSurvey`.
+    #: In either direction: a message of a `ClusterSurvey`.
     SURVEY = 32
+
+
+#: The feature level from which a kind of frame may be sent. Every proxy knows the kinds without an entry.
+FRAME_LEVELS = {Kind.DIGEST_REQUEST: Level.SAFETY, Kind.DIGEST: Level.SAFETY, Kind.SURVEY: Level.HEALING}
+SURVEY_LEVEL = FRAME_LEVELS[Kind.SURVEY]
 
 
 class Position(NamedTuple):
