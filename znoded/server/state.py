@@ -27,19 +27,12 @@ from znoded.watches.table import Watches
 def tree_options(config: Config) -> TreeOptions:
     """The part of the configuration that decides what commands do."""
     return TreeOptions(
-        ttl_nodes=config.tree.ttl_nodes,
-        enforce_quota=config.tree.enforce_quota,
-        reconfig=config.tree.reconfig,
         history_bytes=buffer_bytes(config, config.history.bytes) if config.is_proxy else config.history.bytes,
         history_memory_bytes=buffer_bytes(config, TreeOptions().history_memory_bytes),
         history_retention_ms=config.history.retention_ms,
-        children_bytes=config.limits.children_bytes,
         child_lists_bytes=buffer_bytes(config, TreeOptions().child_lists_bytes),
-        acl_entries=config.limits.acl_entries,
         keyspace_bytes=config.limits.keyspace_bytes,
-        sasl_ids=config.auth.has_sasl,
-        x509_ids=config.knows_x509,
-    )
+    ).configured(config)
 
 
 class ServerState:

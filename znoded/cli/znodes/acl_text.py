@@ -12,12 +12,14 @@ import click
 from kazoo.security import ACL, Id
 
 from znoded.cli.output import printable
+from znoded.login_schemes import AUTH, SCHEMES, scheme_of
 
 _BITS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 SHA1_BYTES = 20
 #: A comma between permissions and a scheme, or at the end. Those in an x509 subject have an `=` behind them.
 _SEPARATOR = re.compile(r"(:[cdrwa]*)\s*,\s*(?=[\w-]+:|\Z)")
-_NEXT_ENTRY = re.compile(r",\s*[\w-]+:|[;\s](world|auth|digest|ip|sasl|x509):")
+_IN_ACLS = {scheme.text: scheme for scheme in SCHEMES.values() if scheme.is_valid or scheme is AUTH}
+_NEXT_ENTRY = re.compile(rf",\s*[\w-]+:|[;\s]({'|'.join(_IN_ACLS)}):")
 
 
 def entry_text(entry: Any) -> str:
@@ -43,7 +45,7 @@ def parse_entries(texts: Iterable[str]) -> list[Any]:
 
 def lacks_hash(entry: Any) -> bool:
     """Whether a digest entry has something else in place of the hash, so that no password matches it."""
-    if entry.id.scheme != "digest":
+    if not scheme_of(entry.id.scheme.encode()).has_hash:
         return False
     with suppress(ValueError):
         return len(base64.b64decode((entry.id.id or "").partition(":")[2], validate=True)) < SHA1_BYTES
@@ -58,7 +60,7 @@ def parse_arguments(texts: Iterable[str]) -> list[Any]:
         raise click.ClickException(str(error)) from error
     for entry in entries:
         scheme, name = entry.id
-        if _NEXT_ENTRY.search(f"{name}:") or (scheme in ("world", "ip", "auth") and "," in name):
+        if _NEXT_ENTRY.search(f"{name}:") or ("," in name and scheme in _IN_ACLS and not _IN_ACLS[scheme].is_user):
             raise click.ClickException(
                 f"'{entry_text(entry)}' looks like several ACL entries: each is SCHEME:ID:PERMISSIONS with letters "
                 "from cdrwa, and commas separate them"
