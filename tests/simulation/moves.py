@@ -33,7 +33,7 @@ from znoded.http.errors import RouteError
 from znoded.http.reads import Reads
 from znoded.tenants import routes as tenant_moves
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused
-from znoded.tree.moves import commands
+from znoded.tree.commands import Command as StoredCommand
 from znoded.tree.moves.state import Phase, decode_sessions
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of, owner_of
@@ -255,19 +255,19 @@ class Moves:
     def may_disconnect(self, tree: Tree, session_id: int) -> bool:
         """Whether a move is a reason for a server with this tree to close the session's connection."""
         step = self._simulation.reference.steps.get(tree.zxid)
-        is_switch = step is not None and step.op in (commands.RELEASE, commands.ACTIVATE)
+        is_switch = step is not None and step.op in (StoredCommand.MOVE_RELEASE, StoredCommand.MOVE_ACTIVATE)
         clients = [client for client in self._simulation.clients if client.session_id == session_id]
         is_stale = tree.moves.of(NAME).left_zxid and any(client.restores_watch_in(TOP) for client in clients)
         return is_switch or bool(is_stale) or session_id in tree.moves.ending
 
     def applied(self, tree: Tree, step: Step) -> None:
-        if step.op == commands.END_SESSIONS and not step.result[3]:
+        if step.op == StoredCommand.END_SESSIONS and not step.result[3]:
             sessions = filter(None, map(tree.sessions.get, decode_sessions(step.record)))
             self._empty.update(session.id for session in sessions if not session.ephemerals)
             self._simulation.reached["session ended by a move"] += 1
         if not self._is_on or POLICY not in tree.nodes or tree.moves.of(NAME).phase is not Phase.SETTLED:
             return
-        self._simulation.reached["move aborted"] += step.op == commands.THAW and not step.result[3]
+        self._simulation.reached["move aborted"] += step.op == StoredCommand.MOVE_THAW and not step.result[3]
         if self._is_there:
             require(self._other.placement.has_left, "one writable cluster", "the tenant is writable in both clusters")
             require(

@@ -21,7 +21,7 @@ from znoded.server.delivery.moved_watches import end_clients
 from znoded.server.hooks import TreeObserver
 from znoded.server.replies import notification_frame
 from znoded.server.state import ServerState
-from znoded.tree.commands import HEAD, HEAD_BYTES
+from znoded.tree.commands import HEAD, HEAD_BYTES, Command
 from znoded.tree.moves import commands
 from znoded.tree.moves.commands import Step, step_command
 from znoded.tree.moves.state import decode_sessions, is_above_tenants, tenant_of
@@ -59,9 +59,9 @@ class TenantMoves(TreeObserver):
         if op not in commands.INTERNAL_OPS:
             return
         _, _, token, _, _, identities_bytes = HEAD.unpack_from(command)
-        if not error and op != commands.LOAD and self._availability.serving:  # not while the log is replayed
+        if not error and op != Command.MOVE_LOAD and self._availability.serving:  # not while the log is replayed
             record = command[HEAD_BYTES + identities_bytes :]
-            if op == commands.END_SESSIONS:
+            if op == Command.END_SESSIONS:
                 self._disconnect(decode_sessions(record))
             else:
                 self._phase_changed(op, Step.decode(record).name)
@@ -81,11 +81,11 @@ class TenantMoves(TreeObserver):
             phase=placement.phase.value,
             peer=printable(placement.peer_url),
         )
-        if op == commands.RELEASE:
+        if op == Command.MOVE_RELEASE:
             self._end_watchers(name)
             # At a proxy with several cells. Clients retry after a lost connection, and give up after NoAuth.
             self._state.admission.abort(lambda connection: connection.tenant == name)
-        elif op == commands.ACTIVATE:
+        elif op == Command.MOVE_ACTIVATE:
             self._tell_arrival(name)
 
     def _watches_of(self, name: bytes) -> list[tuple[ClientConnection, bytes, bool]]:

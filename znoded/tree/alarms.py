@@ -79,8 +79,3 @@ INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {
     Command.RAISE_ALARM: _raise,
     Command.CLEAR_ALARMS: _clear,
 }
-
-
-# Old names, until their users name the enum.
-RAISE_ALARM = Command.RAISE_ALARM
-CLEAR_ALARMS = Command.CLEAR_ALARMS

@@ -168,12 +168,3 @@ class IdentityCache:
                 self._known.clear()
             self._known[identities] = known
         return known
-
-
-# Old names, until their users name the enum.
-NEW_TERM = Command.NEW_TERM
-DECIDED_RECONFIG = Command.DECIDED_RECONFIG
-RECEIPTS = Command.RECEIPTS
-SET_MEMORY = Command.SET_MEMORY
-SET_MEMBERSHIP = Command.SET_MEMBERSHIP
-SET_ROSTER = Command.SET_MEMBERSHIP

@@ -23,8 +23,7 @@ from znoded.jute.primitives import Reader
 from znoded.proxy.feed import wire
 from znoded.proxy.link import Route
 from znoded.server.listeners import Listeners
-from znoded.tree.commands import encode_command
-from znoded.tree.moves.commands import ACTIVATE, RELEASE
+from znoded.tree.commands import Command, encode_command
 from znoded.tree.znode import data_of
 
 DEFAULT, TO_B, TO_TENANT = 1, 2, 3
@@ -229,8 +228,8 @@ def steps_of_a_move(source, target):
         lambda: moves.freeze(source, source.tree.zxid),
         lambda: moves.receive(source, target),
         lambda: moves.load(source, target),
-        lambda: moves.step(source, RELEASE),
-        lambda: moves.step(target, ACTIVATE, zxid=source.tree.zxid),
+        lambda: moves.step(source, Command.MOVE_RELEASE),
+        lambda: moves.step(target, Command.MOVE_ACTIVATE, zxid=source.tree.zxid),
         lambda: moves.purge(source),
     ]
 

@@ -35,6 +35,7 @@ from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.server.subscribers import Subscribers
 from znoded.tree.acl import SUPER
+from znoded.tree.commands import Command
 from znoded.tree.lock_delay import MAX_DELAY_MS
 from znoded.tree.migration import commands
 from znoded.tree.migration.state import Migration, Phase
@@ -200,7 +201,7 @@ class Control:
         self._next_check_s = now_s + len(self._tree.nodes) / DIGEST_ZNODES_PER_S
         generation, compared = migration.generation, await self._comparison.with_leader()
         if compared.loss:
-            self._replica.propose([commands.decision(wall_ms(), commands.DIVERGE, generation, compared.loss.encode())])
+            self._replica.propose([commands.decision(wall_ms(), Command.DIVERGE, generation, compared.loss.encode())])
         for problem in compared.problems:
             log.warn("migration: {problem}", problem=problem.text)
 
@@ -261,7 +262,7 @@ class Control:
         """End a retreat; with `discard`, take ZooKeeper's tree whatever the cluster has."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
-            return await self._checked_decision("discard", waive, commands.DISCARD, Phase.FOLLOWING)
+            return await self._checked_decision("discard", waive, Command.MIGRATION_DISCARD, Phase.FOLLOWING)
         if migration.phase is Phase.DIVERGED:
             raise StepRefused("the cluster has diverged; --discard drops the writes that only the cluster has")
         await self._show_config(migration, None)
@@ -270,7 +271,7 @@ class Control:
     async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """End the migration, and with it the watch over the old servers."""
         await self._current(Phase.OWN)
-        return await self._checked_decision("finish", waive, commands.FINISH, None)
+        return await self._checked_decision("finish", waive, Command.MIGRATION_FINISH, None)
 
     async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
         """Stop ordering writes, once no lock-delay keeps a lock. A frozen cell stays so, for another export."""
@@ -315,7 +316,7 @@ class Control:
         """The operator's word that the export has never served."""
         migration = await self._current(Phase.FROZEN)
         outcome = None if migration.was_finished else Phase.OWN
-        return await self._checked_decision("thaw", waive, commands.THAW, outcome) | {"zxid": self._tree.zxid}
+        return await self._checked_decision("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
 
     # ---- the way through the log
 
@@ -364,7 +365,7 @@ class Control:
 
     async def _show_config(self, migration: Migration, text: bytes | None) -> None:
         generation = migration.generation
-        self._propose(commands.decision(wall_ms(), commands.SHOW_CONFIG, generation, encode_buffer(text)))
+        self._propose(commands.decision(wall_ms(), Command.SHOW_CONFIG, generation, encode_buffer(text)))
         await self._until(lambda: self._generation != generation)
         if (self._migration.own_config is None) != (text is None):
             raise StepRefused("the cluster changed meanwhile; try again")

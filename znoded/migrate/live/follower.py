@@ -30,8 +30,8 @@ from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
-from znoded.tree.commands import with_time
-from znoded.tree.migration.commands import LINK_COUNT_BITS, LINK_DOWN, of_link
+from znoded.tree.commands import Command, with_time
+from znoded.tree.migration.commands import LINK_COUNT_BITS, of_link
 from znoded.tree.migration.state import ELSEWHERE, Phase
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
@@ -331,7 +331,7 @@ class Follower:
         if migration.link not in (0, self._ended_link, self.link and self.link.id):
             if migration.phase is Phase.FOLLOWING:
                 self._listener.drop_clients()  # at once, and also if the disk is full
-            if self.propose([of_link(LINK_DOWN, migration.link)]):
+            if self.propose([of_link(Command.LINK_DOWN, migration.link)]):
                 self._ended_link = migration.link
         if self._may_link and self._now_ms >= self._paused_until_ms:
             self._heard_since_ms = self._state.monotonic_ms()

@@ -37,7 +37,7 @@ from znoded.migrate.live.packets import (
 )
 from znoded.migrate.live.requests import PLACEHOLDER, Abilities, to_request
 from znoded.migrate.live.resync import Dump, Resync, copy_of, count_strays, resync
-from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES
+from znoded.tree.commands import ATTACH, HEAD, HEAD_BYTES, Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands
 from znoded.tree.migration.apply import follows
@@ -367,7 +367,7 @@ class Link:
         else:
             # A leader's snapshot from before its first write has the zxid of the last epoch, or none at all.
             result = result._replace(zxid=max(result.zxid, self.epoch << EPOCH_SHIFT))
-            self._go_up([commands.of_link(commands.LOAD, self.id, piece) for piece in result.pieces], result)
+            self._go_up([commands.of_link(Command.LINK_LOAD, self.id, piece) for piece in result.pieces], result)
             self._propose()
 
     def _go_up(self, catching_up: list[bytes], result: Resync) -> None:
@@ -375,9 +375,9 @@ class Link:
         servers = encode_servers(merged(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
         synced = commands.SYNCED.pack(self.epoch, result.zxid, result.stray_writes) + encode_buffer(servers)
         self.stage, self.wants_snapshot = Stage.UP, False
-        self._backlog.append(commands.of_link(commands.LINK, self.id, generation=self._generation))
+        self._backlog.append(commands.of_link(Command.LINK, self.id, generation=self._generation))
         self._backlog += catching_up
-        self._backlog.append(commands.of_link(commands.LINK_UP, self.id, synced))
+        self._backlog.append(commands.of_link(Command.LINK_UP, self.id, synced))
         self._backlog += map(self._command, staged)
         self._backlog_bytes = sum(map(len, self._backlog))
         self._backlog_limit_bytes += sum(map(len, catching_up))  # a large snapshot is no lag
@@ -390,7 +390,7 @@ class Link:
             f"ZooKeeper has lost committed writes, or is another ensemble: {finding}; "
             f"the cluster has {self._offered:#x}"
         )
-        self._host.propose([commands.decision(0, commands.DIVERGE, self._generation, reason.encode())])
+        self._host.propose([commands.decision(0, Command.DIVERGE, self._generation, reason.encode())])
         self.end(reason)
 
     # ---- txns and sessions

@@ -25,7 +25,7 @@ from znoded.server.replies import NOTIFICATION, REPLY, REPLY_HEADER_BYTES, notif
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.state import ServerState
-from znoded.tree.commands import ATTACH, DECIDED_RECONFIG, EXPIRY_SEQUENCE, HEAD, TXN
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, TXN, Command
 from znoded.tree.migration.apply import runs
 from znoded.tree.tree import Applied
 
@@ -33,7 +33,7 @@ SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
 #: Where the op of a command begins: its first byte is 0xFF for the internal ones, which are negative.
 OP_OFFSET = struct.calcsize(">qqqq")
 #: Those of them that answer a connection's request.
-ANSWERS = (DECIDED_RECONFIG, TXN)
+ANSWERS = (int(Command.DECIDED_RECONFIG), TXN)
 #: Of fewer watchers one may well be the writer, whose notification and reply are better sent together.
 CROWD_WATCHERS = 8
 #: So many are in no cache of the processor. They are notified in the order in which they connected, which is about the

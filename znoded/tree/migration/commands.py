@@ -79,21 +79,3 @@ def note(time_ms: int, payload: bytes) -> bytes:
 def set_board(time_ms: int, board: Board) -> bytes:
     """Replace the board of the version before this one."""
     return encode_command(time_ms, 0, 0, 0, Command.SET_BOARD, b"", board.encode())
-
-
-# Old names, until their users name the enum.
-BEGIN = Command.MIGRATION_BEGIN
-CUTOVER = Command.CUTOVER
-THAW = Command.MIGRATION_THAW
-DISCARD = Command.MIGRATION_DISCARD
-FINISH = Command.MIGRATION_FINISH
-LOAD = Command.LINK_LOAD
-SHOW_CONFIG = Command.SHOW_CONFIG
-DIVERGE = Command.DIVERGE
-LINK = Command.LINK
-LINK_UP = Command.LINK_UP
-LINK_DOWN = Command.LINK_DOWN
-LEGACY_TXN = Command.LEGACY_TXN
-BARRIER = Command.BARRIER
-NOTE = Command.NOTE
-SET_BOARD = Command.SET_BOARD

@@ -255,15 +255,3 @@ INTERNAL_OPS: dict[int, Callable[[Tree, int, int, bytes], None]] = {
     Command.MOVE_FORGET: partial(_apply, _forget),
     Command.END_SESSIONS: _end_sessions,
 }
-
-
-# Old names, until their users name the enum.
-FREEZE = Command.MOVE_FREEZE
-THAW = Command.MOVE_THAW
-RELEASE = Command.MOVE_RELEASE
-RECEIVE = Command.MOVE_RECEIVE
-LOAD = Command.MOVE_LOAD
-ACTIVATE = Command.MOVE_ACTIVATE
-PURGE = Command.MOVE_PURGE
-FORGET = Command.MOVE_FORGET
-END_SESSIONS = Command.END_SESSIONS
