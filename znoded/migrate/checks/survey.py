@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any
@@ -25,7 +25,6 @@ from znoded.migrate.live.rounds import Rounds
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
-from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE, Phase
 from znoded.zab_raft.replica.replica import Replica
@@ -86,7 +85,7 @@ class Survey:
         availability: Availability,
         replica: Replica,
         *,
-        notes: Subscribers[[bytes]],
+        notes: list[Callable[[bytes], None]],
         reactor: Reactor,
         follower: Follower | None,
         ports: OldPorts,
@@ -102,7 +101,7 @@ class Survey:
         self._asked = ""
         self._reports: dict[int, Report] = {}
         self._complete: Deferred[None] = Deferred()
-        notes.add(self._noted)
+        notes.append(self._noted)
 
     @property
     def _members(self) -> set[int]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -24,7 +24,6 @@ from znoded.migrate.live.follower import Follower
 from znoded.migrate.live.link import Link
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.state import ServerState
-from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.sessions import AT_A_PROXY, attach_member, split_id
@@ -53,13 +52,13 @@ class Whereabouts:
         self,
         state: ServerState,
         replica: Replica,
-        notes: Subscribers[[bytes]],
+        notes: list[Callable[[bytes], None]],
         reactor: Reactor,
         follower: Follower | None,
     ) -> None:
         self._state, self._replica, self._reactor, self._follower = state, replica, reactor, follower
         self._waiting: dict[str, Deferred[Any]] = {}
-        notes.add(self._noted)
+        notes.append(self._noted)
 
     async def strays(self, unconnected: Collection[int]) -> Strays:
         """Of these sessions, and all that last were at an old server. One that stays unanswered counts as there."""

@@ -33,7 +33,6 @@ from znoded.migrate.live.status import Status, problems_of, status_of, without_h
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
-from znoded.server.subscribers import Subscribers
 from znoded.tree.acl import SUPER
 from znoded.tree.commands import Command
 from znoded.tree.lock_delay import MAX_DELAY_MS
@@ -75,7 +74,7 @@ class Control:
         availability: Availability,
         replica: Replica,
         *,
-        notes: Subscribers[[bytes]],
+        notes: list[Callable[[bytes], None]],
         reactor: Reactor,
         follower: Follower | None,
         connect: Connect,

@@ -14,7 +14,6 @@ from znoded.server.backend import Backend
 from znoded.server.connection import NEW
 from znoded.server.hooks import TreeObserver
 from znoded.server.state import ServerState
-from znoded.server.subscribers import Subscribers
 from znoded.tree.migration.commands import barrier
 from znoded.tree.migration.state import Phase
 
@@ -56,7 +55,7 @@ class MigrationListener(TreeObserver):
         #: None at a proxy, and at a member without `[migrate]`.
         self.follower: LinkListener | None = None
         #: Called with each applied note of a member to the others.
-        self.notes: Subscribers[[bytes]] = Subscribers()
+        self.notes: list[Callable[[bytes], None]] = []
         self._token = secrets.randbits(62)
         #: One barrier is under way and the next one collects, so that a flood of handshakes does not reach ZooKeeper.
         self._pending: list[Callable[[bool], None]] = []
@@ -100,7 +99,8 @@ class MigrationListener(TreeObserver):
             self.follower.rehearse(txn, change)
 
     def noted(self, payload: bytes) -> None:
-        self.notes(payload)
+        for noted in self.notes:
+            noted(payload)
 
     def stray_write(self, link: int, txn: Txn) -> None:
         if self.follower:

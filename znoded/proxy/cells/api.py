@@ -49,7 +49,7 @@ class SharedSite(ApiSite):
         self.router = router
         self.sites: dict[Cell, ApiSite] = {}
         self.resource = self.api = _RoutingApi(self)
-        router.changed.add(self._end_stray_streams)
+        router.on_change.append(self._end_stray_streams)
 
     def add(self, cell: Cell) -> None:
         """The cell has begun to serve."""

@@ -25,7 +25,6 @@ from znoded.proxy.cells.routes import Caller, Routes, Target
 from znoded.server.connection import NEW, ClientConnection
 from znoded.server.hooks import Admit
 from znoded.server.state import ServerState
-from znoded.server.subscribers import Subscribers
 
 log = Logger()
 
@@ -47,7 +46,7 @@ class Router:
         self.default = self.cells[default_cell(config)]
         self.routes = Routes(config.proxy.routes)
         #: Called after a tenant may have changed its cell.
-        self.changed: Subscribers[[]] = Subscribers()
+        self.on_change: list[Callable[[], None]] = []
         self._refusals = Counter(dict.fromkeys(REASONS, 0))
         #: A message for each tenant that several cells claim.
         self.conflicts: set[str] = set()
@@ -140,7 +139,8 @@ class Router:
             self._placed = placed
             for cell in self.cells.values():
                 self._close_strays(cell)
-            self.changed()
+            for changed in self.on_change:
+                changed()
         self._look_count += 1
         if self._look_count % round(1 / LOOK_S) == 0:
             self._log_changes()
