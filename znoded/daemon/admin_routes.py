@@ -35,7 +35,7 @@ from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
 from znoded.member.health import RolloutReadiness
 from znoded.member.routes import Leader, Members, Rebalance
-from znoded.migrate.in_place.routes import InPlace
+from znoded.migrate.in_place.handover import InPlace
 from znoded.migrate.live.routes import STEPS as MIGRATION_STEPS
 from znoded.migrate.live.routes import Migration, migration_error
 from znoded.proxy.cells.operators import Cells

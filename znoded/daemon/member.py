@@ -43,8 +43,7 @@ from znoded.member.status import ReplicaStatus
 from znoded.member.tree_machine import TreeMachine
 from znoded.member.voter_memory import VoterMemory
 from znoded.migrate.files.first_start import take_over_zookeeper_data
-from znoded.migrate.in_place.handover import BoardAccess, Handover
-from znoded.migrate.in_place.routes import InPlace
+from znoded.migrate.in_place.handover import BoardAccess, Handover, InPlace
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.routes import Migration
 from znoded.migrate.live.wiring import make_control

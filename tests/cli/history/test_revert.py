@@ -20,10 +20,9 @@ from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.cli.connection.kazoo_requests import multi
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history import conditional_writes, revert
-from znoded.cli.history.conditional_writes import Writer
+from znoded.cli.history.conditional_writes import Writer, multi
 from znoded.cli.znodes import tree_reader
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest

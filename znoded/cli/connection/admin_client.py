@@ -18,7 +18,6 @@ import click
 from click.core import ParameterSource
 
 from znoded.addresses import Address
-from znoded.cli.connection.operator_token import operator_token
 from znoded.login_schemes import DIGEST, SASL
 
 PASSWORD_VARIABLE = "ZNODED_ADMIN_KEY_PASSWORD"
@@ -271,3 +270,24 @@ def _error_in(response: http.client.HTTPResponse) -> tuple[str, str]:
         return str(answer["error"]), str(answer.get("code", ""))
     except (OSError, ValueError, KeyError, TypeError, http.client.HTTPException):
         return response.reason, ""
+
+
+# ---- the operator token
+
+
+def operator_token(data_dir: str) -> str:
+    """The token in the directory that `--data-dir` names. Raises ClickException."""
+    from znoded.access.operator import TOKEN_FILE, read_token  # it loads Twisted, which most commands do not need
+
+    path = os.path.join(data_dir, TOKEN_FILE)
+    try:
+        token = read_token(data_dir)
+    except PermissionError as error:
+        raise click.ClickException(f"cannot read {path}: run this as the user that runs the member") from error
+    except OSError as error:
+        raise click.ClickException(
+            f"cannot read {path}: {error.strerror}; --data-dir names the data directory of the running member"
+        ) from error
+    if not token:
+        raise click.ClickException(f"{path} holds no token: delete it and restart the member")
+    return token.decode()

@@ -24,15 +24,14 @@ from kazoo.hosts import collect_hosts
 
 from znoded.addresses import Address
 from znoded.cli.completion import safe_to_offer
+from znoded.cli.connection.admin_client import operator_token
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes
 from znoded.cli.connection.kazoo_handler import CLOSED, Handler, Problems
-from znoded.cli.connection.move_notices import ROOT as NOTICES
-from znoded.cli.connection.move_notices import described, is_notice
-from znoded.cli.connection.operator_token import operator_token
 from znoded.cli.output import printable
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.login_schemes import DIGEST, OPERATOR, SASL
+from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.paths import check_path
 from znoded.word_client import ask_word
 
@@ -307,10 +306,10 @@ class Connection:
         chroot, client.chroot = client.chroot, ""
         try:
             with suppress(ValueError, TypeError, *ERRORS):
-                notice = json.loads(self.result(client.get_async(f"{NOTICES}/{tenant[0]}"))[0])
+                notice = json.loads(self.result(client.get_async(f"{NOTICES_ROOT}/{tenant[0]}"))[0])
                 is_write = isinstance(failed.error, exceptions.NotReadOnlyCallError)
                 if is_notice(notice) and (is_write or notice["phase"] != "frozen"):
-                    return RequestFailed(failed.path, failed.error, f"tenant {tenant[0]}: {described(notice)}")
+                    return RequestFailed(failed.path, failed.error, f"tenant {tenant[0]}: {notice_text(notice)}")
         finally:
             client.chroot = chroot
         return failed
@@ -438,3 +437,26 @@ def path_argument(default: str | None = None) -> Callable[[Command], Command]:
 
     optional: dict[str, Any] = {} if default is None else {"default": default}
     return click.argument("path", callback=check, shell_complete=_complete_path, **optional)
+
+
+# ---- the notices in /zookeeper/moves, which say where a tenant is
+
+NOTICES_ROOT = NOTICES.decode()
+_PHASES = {
+    Phase.FROZEN: "frozen for a move to {peer}",
+    Phase.RELEASED: "released to {peer}; the move is unfinished",
+    Phase.PURGING: "moved to {peer}; the old data is being removed",
+    Phase.AWAY: "moved to {peer}",
+    Phase.INCOMING: "being copied from {peer}",
+    Phase.DISCARDING: "the move from {peer} was aborted; its copy is being removed",
+}
+
+
+def is_notice(value: Any) -> bool:
+    """Whether a JSON value is the notice of an unsettled tenant. Before the first move, anybody can write there."""
+    return isinstance(value, dict) and str(value.get("phase")) in _PHASES and isinstance(value.get("peer"), str)
+
+
+def notice_text(notice: dict[str, Any]) -> str:
+    """Where the tenant of a notice is."""
+    return _PHASES[notice["phase"]].format(peer=notice["peer"])

@@ -7,11 +7,12 @@ from typing import Any
 
 from kazoo.security import ACL, Id
 
-from znoded.cli.connection.kazoo_requests import who_am_i
 from znoded.cli.connection.zk_client import Connection
-from znoded.jute.ops import Perm
-from znoded.jute.records import Acl
+from znoded.jute.ops import Op, Perm
+from znoded.jute.primitives import Reader
+from znoded.jute.records import Acl, WhoAmIReply
 from znoded.login_schemes import DIGEST, IP, WORLD, scheme_of
+from znoded.recipes.connection import send_request
 from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
 
 _ANYONE = Id(WORLD.text, "anyone")
@@ -32,7 +33,7 @@ class Rights:
     def of(cls, connection: Connection, client: Any) -> Rights:
         """Asks the server."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
-        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
+        return cls([*sorted(digests), *(each for each in _who_am_i(connection, client) if each[0] != DIGEST.name)])
 
     def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
         """Those of the needed permissions that the ACL does not give."""
@@ -79,3 +80,11 @@ def _granted(acl: Sequence[Any], identity: Any) -> int:
         if entry.id in (identity, _ANYONE):
             perms |= entry.perms
     return perms
+
+
+def _who_am_i(connection: Connection, client: Any) -> list[tuple[bytes, bytes]]:
+    """The scheme and the id of each identity of the connection. A digest identity has only its user."""
+    reply = connection.result(
+        send_request(client, Op.WHO_AM_I, b"", lambda data, at: WhoAmIReply.decode(Reader(data, at)))
+    )
+    return [(each.scheme or b"", each.user or b"") for each in reply.client_infos or ()]

@@ -10,21 +10,32 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import click
 from kazoo import exceptions
+from kazoo.exceptions import EXCEPTIONS
 
-from znoded.cli.connection.kazoo_requests import multi
 from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, about, failure
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure
 from znoded.cli.history.access_rights import stored_acl, without_hashes
 from znoded.cli.output import printable
 from znoded.cli.znodes.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
 from znoded.jute.fields import Record
+from znoded.jute.multi import MultiItems, MultiReply, MultiRequest
 from znoded.jute.ops import CreateFlags, Op
-from znoded.jute.records import Create2Reply, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest, StatReply
+from znoded.jute.primitives import Reader
+from znoded.jute.records import (
+    Create2Reply,
+    CreateRequest,
+    CreateTtlRequest,
+    DeleteRequest,
+    ErrorReply,
+    SetDataRequest,
+    StatReply,
+)
 from znoded.jute.stat import Stat
+from znoded.recipes.connection import send_request
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.znode import created_count
 
@@ -282,3 +293,17 @@ def _require_same(path: str, read: Stat, stat: Stat) -> None:
 def _refusal(path: str, error: Exception) -> click.ClickException:
     how = _CONFLICTS.get(type(error))
     return failure(path, error) if how is None else ConcurrentChange(path, how)
+
+
+def multi(connection: Connection, client: Any, operations: MultiItems) -> list[Record | Exception]:
+    """A multi with null values, containers and TTL znodes, which Kazoo lacks. Paths have the chroot in front.
+
+    Returns the result of each operation. After a failure, the list ends with Kazoo's error.
+    """
+    body, results = MultiRequest(operations).encode(), list[Record | Exception]()
+    request = send_request(client, Op.MULTI, body, lambda data, at: MultiReply.decode(Reader(data, at)).results)
+    for _, result in connection.result(request):
+        if isinstance(result, ErrorReply) and result.err:
+            return [*results, EXCEPTIONS[result.err]()]
+        results.append(result)
+    return results

@@ -43,10 +43,8 @@ _UNFINISHED = "A move that has begun stays as it is: run the same command to res
 
 def _checked_name(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
     name = text.strip("/")
-    try:
+    with failing_on(InvalidPolicy):
         parse_policy(name.encode(errors="surrogatepass"), b"")
-    except InvalidPolicy as error:
-        raise click.ClickException(str(error)) from None
     return name
 
 

@@ -1,4 +1,4 @@
-"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants. `tenant_move` has the rest."""
+"""`znoded tenant`: list, show, set and remove the policies in /zookeeper/tenants. `move.py` has the rest."""
 
 from __future__ import annotations
 
@@ -15,9 +15,16 @@ from kazoo import exceptions
 
 from znoded.addresses import Address
 from znoded.cli.connection.admin_client import admin_address_flags, admin_client, is_admin_given
-from znoded.cli.connection.move_notices import described, is_notice
-from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, pipelined
-from znoded.cli.output import json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.connection.zk_client import (
+    Command,
+    Connection,
+    about,
+    connection_options,
+    is_notice,
+    notice_text,
+    pipelined,
+)
+from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.input_files import decode as decode_text
 from znoded.tree.moves.state import NOTICES, Phase
@@ -84,15 +91,13 @@ def _moves(connection: Connection, client: Any, only: str | None = None) -> dict
 
 def _require_here(name: str, notice: Fields | None) -> None:
     if notice is not None and notice["phase"] != Phase.FROZEN:
-        raise click.ClickException(printable(f"{name}: {described(notice)}"))
+        raise click.ClickException(printable(f"{name}: {notice_text(notice)}"))
 
 
 def _validate(name: str, text: bytes) -> Fields:
-    try:
+    with failing_on(InvalidPolicy):
         parse_policy(name.encode(errors="surrogatepass"), text)
         fields: Fields = decode(text)
-    except InvalidPolicy as error:
-        raise click.ClickException(str(error)) from None
     return fields
 
 
@@ -124,7 +129,7 @@ def list_(connection: Connection, as_json: bool) -> None:
     if moves:
         headings.append("MOVE")
         rows = [
-            [*row, described(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
+            [*row, notice_text(moves[name]) if name in moves else None] for name, row in zip(shown, rows, strict=True)
         ]
     print_table(headings, rows)
     if unreadable := len(set(names) - set(shown)):
@@ -141,7 +146,7 @@ def show(connection: Connection, name: str, as_json: bool) -> None:
         notice = _moves(connection, client, name).get(name)
         _require_here(name, notice)
         if notice is not None:
-            warn(f"{name}: {described(notice)}")
+            warn(f"{name}: {notice_text(notice)}")
         text, _ = connection.result(client.get_async(f"{ROOT}/{name}"))
     print_json(_validate(name, text or b""))
 

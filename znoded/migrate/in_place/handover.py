@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import asdict
 from typing import Protocol
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -11,8 +12,12 @@ from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
+from znoded.http.errors import bad_request, conflict
+from znoded.http.route import Answer, Call
+from znoded.jute.primitives import JuteError, Reader
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.live.control import StepRefused
+from znoded.migrate.live.routes import refusals
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.server.availability import Availability
@@ -123,3 +128,48 @@ class Handover:
     async def _withhold(self) -> None:
         for each in self._ports:
             await each.withhold()
+
+
+# ---- the routes through which `znoded migrate run` drives the member
+
+
+class InPlace:
+    """The routes. `handover` is None without `migrate.in_place`. `stop` ends the process. Boards are in hex."""
+
+    def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:
+        self._boards, self._handover, self._stop = boards, handover, stop
+
+    async def look(self, call: Call) -> Answer:
+        cluster = await self._boards.look()
+        return {"cluster": cluster and asdict(cluster) | {"board": cluster.board.encode().hex()}}
+
+    async def set_board(self, call: Call) -> Answer:
+        try:
+            board = Board.decode(Reader(bytes.fromhex(call.text("board").decode())))
+        except (ValueError, JuteError):
+            raise bad_request("board must be an encoded board in hexadecimal", field="board") from None
+        with refusals():
+            self._boards.propose(board)
+        return {}
+
+    async def take_ports(self, call: Call) -> Answer:
+        with refusals():
+            await self._shared.take_ports()
+        return {}
+
+    async def release_ports(self, call: Call) -> Answer:
+        with refusals():
+            await self._shared.release_ports()
+        return {}
+
+    async def stop(self, call: Call) -> Answer:
+        if self._shared.has_ports:
+            raise conflict("the member serves clients; stop it with a signal")
+        self._stop()
+        return {}
+
+    @property
+    def _shared(self) -> Handover:
+        if self._handover is None:
+            raise conflict("this member was not set up by znoded migrate run: migrate.in_place is not set")
+        return self._handover

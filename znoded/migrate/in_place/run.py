@@ -13,7 +13,6 @@ from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.commands import Commands
 from znoded.migrate.in_place.failure import failure_text, frozen_text, state_lines
 from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.member import Member
@@ -21,6 +20,7 @@ from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan, address_of, host_of
 from znoded.migrate.in_place.probe import Probe
+from znoded.migrate.in_place.processes import Commands
 from znoded.migrate.in_place.steps import (
     MAX_FAILURES,
     SERVING_MODES,

@@ -40,13 +40,13 @@ class Migration:
     async def status(self, call: Call) -> Reply:
         """The phase, the next step and what blocks it. Problems of the tree name znodes, so only a client gets them."""
         viewer = _viewer_of(call)
-        with _refusals():
+        with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))
         return json_reply(self._control.shown_to(viewer, asdict(status)), indent=2)
 
     async def verify(self, call: Call) -> Reply:
         """Compare the tree with ZooKeeper's."""
-        with _refusals():
+        with refusals():
             waived = _waived_in_query(call)
             verdict = await self._control.verify()
         judgement = judge(verdict.problems, waived)
@@ -58,7 +58,7 @@ class Migration:
         arguments = _arguments(call.body, STEPS[call.name])
         if arguments:
             log.info("migration: {name} with {arguments}", name=call.name, arguments=repr(arguments)[:1000])
-        with _refusals():
+        with refusals():
             if "waive" in arguments:
                 arguments["waive"] = checks_named(arguments["waive"])
             return json_reply(await getattr(self._control, call.name)(**arguments), indent=2)
@@ -71,7 +71,7 @@ class Migration:
         chunks = self._control.snapshot(zxid)
 
         async def next_chunk() -> bytes:
-            with _refusals():
+            with refusals():
                 return next(chunks, b"")
 
         return Download(next_chunk)
@@ -108,7 +108,8 @@ def _arguments(body: bytes, example: dict[str, Any]) -> dict[str, Any]:
 
 
 @contextmanager
-def _refusals() -> Iterator[None]:
+def refusals() -> Iterator[None]:
+    """Turn the errors of a step into those of a route."""
     try:
         yield
     except UnknownCheck as error:
