@@ -18,7 +18,6 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.api import errors
@@ -29,6 +28,7 @@ from znoded.api.items import text_of
 from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
+from znoded.net.reactor.interface import looping_call
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
 from znoded.tree.history.history import Change, Compacted
@@ -72,8 +72,7 @@ class Feed:
         self._ticks = 0
         self._access_changes = backend.state.access_changes
         self._divergences = backend.state.divergences
-        self._timer = LoopingCall(self._tick)
-        self._timer.clock = backend.reactor
+        self._timer = looping_call(backend.reactor, self._tick)
 
     def start(self) -> None:
         """Begin with what is applied from now on."""

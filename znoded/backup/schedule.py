@@ -14,7 +14,6 @@ from contextlib import closing
 from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -23,7 +22,7 @@ from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
 from znoded.config.schema import BackupConfig
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica
@@ -43,8 +42,7 @@ class Schedule:
         self._config, self._backups, self._replica, self._reactor = config, backups, replica, reactor
         self._store: Store = open_store(config.destination, config.s3_endpoint, config.s3_region)
         self._encode = _encoder(config)
-        self._checks = LoopingCall(self._check)
-        self._checks.clock = reactor
+        self._checks = looping_call(reactor, self._check)
         self._due_s = 0.0
         self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0

@@ -12,14 +12,13 @@ from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar, final
 
 from twisted.internet.defer import Deferred, ensureDeferred, gatherResults, inlineCallbacks, succeed
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.config import Config, Limits
 from znoded.net.open_files import grow_table, room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.exit import exit_in_failure
 from znoded.server import metrics
 from znoded.server.availability import Availability
@@ -155,8 +154,7 @@ class FrontEnd(Generic[BackendT]):
         self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
         self._expiry = SessionExpiry(state, availability, backend, leases, reactor, uplink.has_unapplied)
         self.observers.append(self._expiry)
-        self._ticking = LoopingCall(self._tick)
-        self._ticking.clock = reactor
+        self._ticking = looping_call(reactor, self._tick)
         self._register_metrics()
 
     def _register_metrics(self) -> None:

@@ -16,7 +16,6 @@ from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred, succeed
-from twisted.internet.task import LoopingCall
 from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilterPredicate, globalLogBeginner
 from twisted.python.failure import Failure
 
@@ -30,7 +29,7 @@ from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.process.json_log import JsonFileObserver
@@ -149,8 +148,7 @@ class _Process:
             starting = worker.start().addCallback(self._started, worker.front_end)
             self._starting.append(starting.addErrback(self._failed))
         self._mailbox.start_reading(self._reactor, self._ports.take)
-        beating = LoopingCall(self._beat)
-        beating.clock = self._reactor
+        beating = looping_call(self._reactor, self._beat)
         beating.start(HEARTBEAT_S)
 
     def _make_worker(self, config: Config, hosting: Hosting) -> Proxy:

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.addresses import Address, is_wildcard, with_port
@@ -18,7 +17,7 @@ from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
 from znoded.member.membership import configured_roster
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.server.state import ServerState
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership import server_lines
@@ -72,8 +71,7 @@ class FileMembership:
         self._retry_s = 0.0
         self._started_s = 0.0
         self._last_warning = ""
-        self._timer = LoopingCall(self._tick)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._tick)
 
     def start(self) -> None:
         """Begin to compare and to report."""

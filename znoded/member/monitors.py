@@ -7,10 +7,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from twisted.internet.task import LoopingCall
 from twisted.internet.threads import deferToThreadPool
 
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.volume import CATCHING_UP_FILE
 from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
@@ -33,8 +32,7 @@ class VolumeWatch:
     def __init__(self, replica: Replica, reactor: Reactor) -> None:
         self._replica = replica
         self._reactor = reactor
-        self._timer = LoopingCall(self._check)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(VOLUME_CHECK_S, now=False)
@@ -61,8 +59,7 @@ class PeerWait:
     def __init__(self, replica: Replica, reactor: Reactor, on_waiting: Callable[[], None]) -> None:
         self._replica = replica
         self._on_waiting = on_waiting
-        self._timer = LoopingCall(self._check)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(PEER_WAIT_CHECK_S, now=False)
@@ -94,8 +91,7 @@ class StartMarker:
         self._search_end_s = 0.0
         self._is_marked: bool | None = None
         self._is_confirming = False
-        self._timer = LoopingCall(self._check)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._check)
 
     def start(self) -> None:
         self._mark(True)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from twisted.internet.task import LoopingCall
-
 from znoded.feature_level import Level
-from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
 from znoded.tree import memory
 from znoded.tree.tree import Tree
 from znoded.zab_raft.peers.wire import FrameKind
@@ -31,8 +29,7 @@ class VoterMemory:
         self._reports: dict[int, int] = {}
         self._term = 0
         self._proposed: dict[int, int] | None = None
-        self._timer = LoopingCall(self._report)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._report)
         replica.bus.on(FrameKind.MEMORY, self._reported)
 
     def start(self) -> None:

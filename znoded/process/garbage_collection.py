@@ -13,7 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import LoopingCall
+
+from znoded.net.reactor.interface import looping_call
 
 CHECK_INTERVAL_S = 1.0
 GENERATION_INTERVALS_S = (1.0, 10.0, 60.0)
@@ -45,8 +46,7 @@ class GarbageCollection:
         self._clock = clock
         self._now_s = now_s
         self._due_s = [0.0, 0.0, 0.0]
-        self._loop = LoopingCall(self._check)
-        self._loop.clock = clock
+        self._loop = looping_call(clock, self._check)
 
     def start(self) -> None:
         """Switch the automatic collector off: from here on nothing is collected until `freeze`."""

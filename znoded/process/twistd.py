@@ -11,10 +11,9 @@ from typing import Any
 
 from twisted.application.service import MultiService
 from twisted.internet.process import reapProcessHandlers
-from twisted.internet.task import LoopingCall
 from twisted.logger import ILogObserver, Logger, textFileLogObserver
 
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.json_log import JsonFileObserver, JsonSyslogObserver
 from znoded.process.log_file import LogFile
 
@@ -54,8 +53,7 @@ class ProcessService(MultiService):
         self._reactor = reactor
         self._is_json = log_format == "json"
         self._log_file: LogFile | None = None
-        self._reaping = LoopingCall(reap_orphans)
-        self._reaping.clock = reactor
+        self._reaping = looping_call(reactor, reap_orphans)
 
     def setServiceParent(self, parent: Any) -> None:
         super().setServiceParent(parent)  # type: ignore[no-untyped-call]

@@ -9,11 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from twisted.internet.task import LoopingCall
-
 from znoded.config import Config
 from znoded.config.proxy_file import HISTORY_BYTES
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.proxy.link import route_of
 from znoded.proxy.search import Search
 from znoded.proxy.upstream import Upstream
@@ -53,8 +51,7 @@ class Unlisted:
         self._then = then
         self._since_s = reactor.seconds()
         self._search: Search | None = None
-        self._timer = LoopingCall(self._check)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(CHECK_S, now=False)
@@ -99,8 +96,7 @@ class Guest:
         self._upstream = upstream
         self._then = then
         self._reached_s = reactor.seconds()
-        self._timer = LoopingCall(self._check)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(CHECK_S, now=False)

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.metrics.histogram import Histogram
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 
@@ -56,8 +55,7 @@ class SlowLog:
         self._measured = measured
         self._seconds: Callable[[], float] = reactor.seconds
         self._quiet_until_s: dict[str, float] = {}
-        self._timer = LoopingCall(self._look)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._look)
 
     def start(self) -> None:
         """Begin to look."""

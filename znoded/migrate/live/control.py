@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import LoopingCall, deferLater
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from znoded.access.viewer import Viewer
@@ -30,7 +30,7 @@ from znoded.migrate.live.old_servers import config_text, retreat_targets
 from znoded.migrate.live.resync import copy_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
-from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER
@@ -90,8 +90,7 @@ class Control:
         self._survey = Survey(
             state, availability, replica, notes=notes, reactor=reactor, follower=follower, ports=self._ports
         )
-        self._watch = LoopingCall(lambda: Deferred.fromCoroutine(self._ports.watch()))
-        self._watch.clock = reactor
+        self._watch = looping_call(reactor, lambda: Deferred.fromCoroutine(self._ports.watch()))
         self._comparison = Comparison(
             state.tree,
             state.config.member,
@@ -102,8 +101,7 @@ class Control:
             servers=lambda: self._ports.servers,
         )
         self._verifications = Rounds(self._verify)
-        self._timer = LoopingCall(lambda: Deferred.fromCoroutine(self._check_digest()))
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, lambda: Deferred.fromCoroutine(self._check_digest()))
         self._next_check_s = 0.0
 
     def start(self) -> None:

@@ -7,11 +7,10 @@ from typing import Protocol as Interface
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone, ConnectionRefusedError
 from twisted.internet.protocol import Protocol
-from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from znoded.migrate.live.follower import Connect
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 
 TICK_MS, CONNECT_MS, SILENCE_MS = 500, 3_000, 10_000
 REFUSED = "the port is closed"
@@ -37,8 +36,7 @@ class Conversation(Protocol):
     def __init__(self, reactor: Reactor, connect: Connect, address: str, dialogue: Dialogue) -> None:
         self.ended: Deferred[str] = Deferred()
         self._dialogue, self._age_ms = dialogue, 0
-        self._timer = LoopingCall(self._tick)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._tick)
         self._timer.start(TICK_MS / 1000, now=False)
         self._dialling = connect(address, self).addErrback(self._failed)
 

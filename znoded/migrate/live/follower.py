@@ -14,7 +14,6 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone, ConnectionRefusedError
 from twisted.internet.protocol import Protocol
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -26,7 +25,7 @@ from znoded.migrate.live.link import Link, Stage
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.old_servers import decode_servers
 from znoded.migrate.live.resync import Resync
-from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
 from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
@@ -116,8 +115,7 @@ class Follower:
         self._numbers = count(1)
         self._ended_link = 0
         self._wants_snapshot = False
-        self._timer = LoopingCall(self._tick)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._tick)
 
     def start(self) -> None:
         self._listener.follower = self

@@ -11,13 +11,12 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import Any
 
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.config.several_cells import default_cell
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.guard import Guard
 from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced
@@ -54,8 +53,7 @@ class Router:
         self._faults = dict.fromkeys(self.cells, "")
         self._placed: object = None
         self._look_count = 0
-        self._looking = LoopingCall(self._look)
-        self._looking.clock = reactor
+        self._looking = looping_call(reactor, self._look)
 
     def guard(self, state: ServerState, throttle: Admit) -> Admit:
         """What sees each request of a cell, in front of its throttle."""

@@ -12,14 +12,13 @@ from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.backoff import Backoff
 from znoded.config import Config
 from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.feed.wire import WORKER
@@ -85,8 +84,7 @@ class Pool:
         self._newest_indexes: list[MutableSequence[int]] = []
         self._slots = [_Slot(number) for number in range(1, config.client.workers + 1)]
         self._waiters = Waiters(reactor)
-        self._looking = LoopingCall(self._look)
-        self._looking.clock = reactor
+        self._looking = looping_call(reactor, self._look)
         self._is_stopping = False
         self._spawn_count = 0
         self._memory = -1

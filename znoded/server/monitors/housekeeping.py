@@ -5,9 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.task import LoopingCall
 
-from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.limiter import Limiter
@@ -49,13 +48,11 @@ class Housekeeping:
         state.tree.history.log.aged_revision = -1  # no age is known before `start`
         tree = state.config.tree
         self._timers = (
-            (LoopingCall(self._end_delays), DELAYS_LOOK_S),
-            (LoopingCall(self._sample_ages), AGES_SAMPLE_S),
-            (LoopingCall(self._sweep), tree.sweep_interval_ms / 1000),
-            (LoopingCall(self._close_silent_connections), LOBBY_CHECK_S),
+            (looping_call(reactor, self._end_delays), DELAYS_LOOK_S),
+            (looping_call(reactor, self._sample_ages), AGES_SAMPLE_S),
+            (looping_call(reactor, self._sweep), tree.sweep_interval_ms / 1000),
+            (looping_call(reactor, self._close_silent_connections), LOBBY_CHECK_S),
         )
-        for timer, _ in self._timers:
-            timer.clock = reactor
 
     def start(self) -> None:
         """Start all timers."""

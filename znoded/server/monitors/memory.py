@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.config.memory import tree_room_bytes
 from znoded.config.schema import MIB
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.memory import MemoryLimit
 from znoded.tree import keyspace, memory
 from znoded.tree.tree import Tree
@@ -37,8 +36,7 @@ class MemoryMonitor:
         self._trees = trees
         self._limit: MemoryLimit | None = None
         self._has_warned = False
-        self._timer = LoopingCall(self._look)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._look)
 
     def start(self) -> None:
         self._timer.start(INTERVAL_S)

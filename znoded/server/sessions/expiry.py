@@ -10,10 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
-from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.hooks import TreeObserver
@@ -62,11 +61,9 @@ class SessionExpiry(TreeObserver):
         self._due_ms: int | None = None
         self._steps: list[IDelayedCall] = []
         self._timers = (
-            (LoopingCall(self._look), self._look_ms / 1000),
-            (LoopingCall(self._sample), self._look_ms / 1000 / SAMPLES_PER_LOOK),
+            (looping_call(reactor, self._look), self._look_ms / 1000),
+            (looping_call(reactor, self._sample), self._look_ms / 1000 / SAMPLES_PER_LOOK),
         )
-        for timer, _ in self._timers:
-            timer.clock = reactor
 
     def start(self) -> None:
         """Start the timers."""

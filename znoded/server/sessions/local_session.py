@@ -12,13 +12,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import LoopingCall
 
 from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ConnectRequest, ConnectResponse
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.server.availability import Availability
 from znoded.server.connection import WRITES, ClientConnection, Host
 from znoded.server.requests.pipeline import REQUEST, REQUEST_HEADER_BYTES
@@ -176,8 +175,7 @@ class LocalSession:
         self._waiting: deque[_Write] = deque()
         self._waiting_bytes = 0
         self._sent: deque[_Write] = deque()
-        self._timer = LoopingCall(self._tick)
-        self._timer.clock = reactor
+        self._timer = looping_call(reactor, self._tick)
 
     def start(self) -> None:
         """Open a session as soon as the member lets clients in."""
