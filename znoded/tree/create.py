@@ -117,8 +117,8 @@ def create_node(
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     path_bytes, data_bytes = len(path), len(data) - 4
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
-    if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:  # spares most creates the call
-        check_limits(tree, path, owner)
+    if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:
+        check_limits(tree, path, owner)  # it decides; the line above spares most creates the call
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
     added_bytes = path_bytes + data_bytes + EMPTY_NODE_BYTES

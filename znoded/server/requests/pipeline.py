@@ -23,6 +23,7 @@ from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
+from znoded.login_schemes import SASL
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
@@ -676,7 +677,7 @@ class Pipeline:
             self._stats.auth_failures += 1
             self._state.complaints.add(connection.host, connection.port, f"SASL authentication failed: {error}")
             no_token = encode_buffer(None)  # the one error that has a body (protocol facts 13)
-            is_required = "sasl" in self._state.config.auth.require
+            is_required = SASL.text in self._state.config.auth.require
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
             return
