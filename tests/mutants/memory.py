@@ -14,7 +14,7 @@ MUTANTS = [
     Mutant("multi-cannot-use-freed-memory", KEYSPACE, "memory_limit_bytes and not is_freed", "memory_limit_bytes"),
     Mutant("largest-voter-sets-the-memory-limit", MEMORY, "min(tree.voter_memory", "max(tree.voter_memory"),
     Mutant("old-leader-sets-the-memory-limit", MEMORY, "LONG.unpack_from(record)[0] == tree.term", "True"),
-    Mutant("memory-is-set-below-level-5", MEMORY, "tree.level < Level.HEALING", "False"),
+    Mutant("memory-is-set-below-level-5", MEMORY, "tree.level < Command.SET_MEMORY.level", "False"),
 ]
 SIMULATED = [
     Mutant("new-leader-forgets-memory-limits", REPORTS, "tree.voter_memory | self._reports", "self._reports"),
