@@ -211,8 +211,8 @@ def test_crash_during_a_start_on_a_full_disk_loses_nothing(
 
 def crash(member: JournalMember) -> None:
     """End it without a last checkpoint."""
-    member.reactor.result_of(member.replica._log_thread.stop())
-    member.replica._store.close()
+    member.reactor.result_of(member.replica._running.log.thread.stop())
+    member.replica._startup.store.close()
     member.replica.directory.close()
 
 

@@ -102,10 +102,10 @@ def test_attaches_that_find_no_room_are_refused_in_the_end(disk: Path, monkeypat
 
 def crash(member: JournalMember) -> None:
     """End it without a last checkpoint."""
-    member.reactor.result_of(member.replica._log_thread.stop())
-    member.reactor.result_of(member.replica._checkpointer.idle)
-    member.replica._checkpointer.stop()  # its thread would outlive the tests
-    member.replica._store.close()
+    member.reactor.result_of(member.replica._running.log.thread.stop())
+    member.reactor.result_of(member.replica._running.checkpointer.idle)
+    member.replica._running.checkpointer.stop()  # its thread would outlive the tests
+    member.replica._startup.store.close()
     member.replica.directory.close()
 
 

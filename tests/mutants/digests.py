@@ -11,9 +11,7 @@ MUTANTS = [
     Mutant("member-in-doubt-feeds-proxies", "proxy/feed/feed.py", "downstream.close_when_sent(why)", "pass"),
     Mutant("leaving-proxy-is-not-checked", "proxy/feed/feed.py", "self.digest_settled(index, expected)", "pass"),
     Mutant("leader-gives-no-verdict", ROUNDS, "self._decide(node, latest)", "pass"),
-    Mutant(
-        "leader-does-not-wait-for-a-majority", ROUNDS, "(MAJORITY_TIMEOUT_ELECTIONS + 1) * self._election_ticks", "0"
-    ),
+    Mutant("leader-does-not-wait-for-a-majority", ROUNDS, "(MAJORITY_TIMEOUT_ELECTIONS + 1) * election_ticks", "0"),
     Mutant("leader-ignores-its-verdict", ROUNDS, "if self.verdict and self.verdict.term == node.term", "if False"),
     Mutant(
         "old-verdict-is-forgotten", ROUNDS, " and not (known.verdict and known.verdict.value == self._status.value)", ""

@@ -72,5 +72,5 @@ ACKNOWLEDGED = [
     Mutant(
         "removed-member-is-not-told", "replica/removal_notice.py", "holds_committed = True", "holds_committed = False"
     ),
-    Mutant("applied-change-is-forgotten", "replica/startup/state.py", "recovery.learn_commit(standing.at)", "pass"),
+    Mutant("applied-change-is-forgotten", "replica/startup/startup.py", "recovery.learn_commit(standing.at)", "pass"),
 ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-ELECTIONS = "zab_raft/replica/leadership/elections.py"
+HANDOVER = "zab_raft/replica/leadership/handover.py"
 HEALTH = "zab_raft/replica/leadership/health.py"
 LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
@@ -38,7 +38,7 @@ MUTANTS = [
 SIMULATED = [
     Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
     Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
-    Mutant("full-disk-takes-the-leadership", ELECTIONS, " or raft_id in self._disk_faults", ""),
+    Mutant("full-disk-takes-the-leadership", HANDOVER, " or raft_id in self._disk_faults", ""),
     Mutant("slow-disks-are-a-stall", HEALTH, " + node.raft.pace.slack_ticks", ""),
     Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
     Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),

@@ -74,9 +74,9 @@ class Backpressure:
 
     def _count(self, machine: Machine, when: str = "") -> None:
         reached, replica = self._simulation.reached, machine.replica
-        if replica._throttle.count:
+        if replica._running.proposals.throttle.count:
             reached["write held back" + when] += 1
-        if replica._backpressure.refuses_entries:
+        if replica._running.backpressure.refuses_entries:
             reached["entries refused" + when] += 1
 
     def finish(self) -> None:
@@ -112,12 +112,12 @@ class Backpressure:
 
     def _check(self, machine: Machine, bound_bytes: int) -> None:
         self._count(machine)
-        replica, stored = machine.replica, machine.replica._running.raft.log.stored
-        if replica._write_queue.is_installing:
+        replica, stored = machine.replica, machine.replica._running.node.raft.log.stored
+        if replica._running.log.queue.is_installing:
             return
         disk, counted = machine.voter.disk, replica.backlog_bytes
         found = size_bytes([each for each in disk.entries if stored.snapshot.index < each.index <= stored.last_index])
-        if disk.snapshot.index == stored.snapshot.index and not replica._write_queue.oldest:
+        if disk.snapshot.index == stored.snapshot.index and not replica._running.log.queue.oldest:
             require(
                 counted == found,
                 "backlog is counted",

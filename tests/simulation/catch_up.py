@@ -48,7 +48,7 @@ class CatchUp:
 
     def fail(self, machine: Machine, after_transactions: int = 0) -> None:
         """From so many transactions on, which may be in the middle of a checkpoint."""
-        store, left = machine.replica._store, [None] * after_transactions
+        store, left = machine.replica._startup.store, [None] * after_transactions
 
         def commit(*arguments: object) -> None:
             if machine in self._failing and not left:
@@ -88,7 +88,7 @@ class CatchUp:
         while self._simulation.world.now_s < end_s:
             self._simulation.let_pass(0.25)
             for machine in self._simulation._running():
-                machine.run(machine.replica._checkpointer.begin)
+                machine.run(machine.replica._running.checkpointer.begin)
 
     def bring_back(self, follower: Machine) -> None:
         """A snapshot alone does not do: the member has to go on from it with the log."""

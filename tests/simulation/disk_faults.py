@@ -123,7 +123,9 @@ class DiskFaults:
             return
         self.victim = machine
         self._simulation.world.note(f"a bit flips in the checkpoint of {machine.number}")
-        self._simulation.reached["flipped checkpoint"] += flip_stored_value(machine.replica._store, self._chance)
+        self._simulation.reached["flipped checkpoint"] += flip_stored_value(
+            machine.replica._startup.store, self._chance
+        )
         # Or it is found later. Until then the member's digest may be wrong, and only a majority can outvote that.
         if operator.is_wanted or self._chance.random() < 0.5:
             machine.end()
@@ -210,7 +212,7 @@ class DiskFaults:
         )
         assert leader is not None
         require(
-            machine.voter.id not in leader.replica._members.synced(),
+            machine.voter.id not in leader.replica._running.members.synced(),
             "hung member is bypassed",
             "the leader counts on a hung member",
         )

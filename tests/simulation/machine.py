@@ -38,8 +38,9 @@ from znoded.zab_raft.core.messages import NO_FLOOR, Entry, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
-from znoded.zab_raft.replica import replica as replica_module
+from znoded.zab_raft.replica import running
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.replica.startup.state import Recovered
@@ -51,8 +52,8 @@ if TYPE_CHECKING:
 
 
 class ObservedLoop(ReadyLoop):
-    def __init__(self, looked_at: Callable[[], None], *arguments: Any) -> None:
-        super().__init__(*arguments)
+    def __init__(self, looked_at: Callable[[], None], **parts: Any) -> None:
+        super().__init__(**parts)
         self._looked_at = looked_at
 
     def _take(self, node: Node, ready: Ready) -> None:
@@ -74,7 +75,7 @@ class ObservedReplica(Replica):
 
     def _run(self, recovered: Recovered) -> None:
         self.began(recovered.node)
-        with patch.object(replica_module, "ReadyLoop", partial(ObservedLoop, self.looked_at)):
+        with patch.object(running, "ReadyLoop", partial(ObservedLoop, self.looked_at)):
             super()._run(recovered)
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
@@ -147,7 +148,7 @@ class Machine:
 
     @property
     def has_entered(self) -> bool:
-        return self.process is not None and self.replica._node is not None
+        return self.process is not None and self.replica.has_entered
 
     @property
     def is_in_cluster(self) -> bool:
@@ -252,10 +253,9 @@ class Machine:
             reactor,
             replace(options, storage=storage, log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
             partial(self._make_peers, self.process, config, reactor),
-            self.disk.files,
-            cast(Any, partial(self._make_log_thread, self.process)),
-            cast(Any, make_pool),
-            self.world.random_below,
+            Environment(
+                self.disk.files, partial(self._make_log_thread, self.process), make_pool, self.world.random_below
+            ),
         )
         self.replica.decided = partial(self.simulation.sessions.decided, self)
         self.replica.starting = self._adapt
@@ -304,7 +304,7 @@ class Machine:
         """The member cannot go on, and says so itself."""
         if self.process is not process:
             return
-        error = self.replica._life.error
+        error = self.replica._driver.error
         if isinstance(error, CellAbandoned) and self.cluster is not None and self.cluster.is_given_up:
             self.simulation.reached["given-up member is told"] += 1
             self.knows_it_is_given_up = True
@@ -420,9 +420,9 @@ class Machine:
 
     def _look(self) -> None:
         """Something happened in the process: nothing that must not be."""
-        node = self.replica._node
-        if node is None:
+        if not self.replica.has_entered:
             return
+        node = self.replica._running.node
         self.simulation.clocks.look(self)
         voter = self.voter
         assert voter is not None
@@ -444,7 +444,7 @@ class Machine:
         self._led = leads
         if self.leader != (node.leader, node.term):
             self.leader, self.leader_since_s = (node.leader, node.term), self.world.now_s
-        if not self.replica._write_queue.is_installing:
+        if not self.replica._running.log.queue.is_installing:
             stored = node.raft.log.stored.snapshot
             if voter.disk.snapshot.index < stored.index <= voter.disk.last_index:
                 voter.disk.checkpoint(stored, b"")

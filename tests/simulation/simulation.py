@@ -515,7 +515,7 @@ class Simulation:
         machine = self._some()
         if machine and machine.process and machine.has_entered:
             self.reached["checkpoint"] += 1
-            machine.process.run(machine.replica._checkpointer.begin)
+            machine.process.run(machine.replica._running.checkpointer.begin)
 
     def _set_clock(self) -> None:
         machine = self._some()

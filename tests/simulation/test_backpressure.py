@@ -93,7 +93,7 @@ def test_the_leader_and_the_members_change_while_no_member_can_checkpoint(play):
 
 
 def hang(run, machine):
-    machine.replica._checkpointer._pool._busy_until_s = run.world.now_s + 8
+    machine.replica._running.checkpointer._pool._busy_until_s = run.world.now_s + 8
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["fails", "hangs"])
@@ -113,7 +113,7 @@ def test_a_follower_at_its_limit_takes_entries_when_the_quorum_needs_it(play):
     def steps(run, catch_up, flood, leader, other, sick):
         catch_up.fail(leader)  # so that it keeps its log
         catch_up.fail(sick)
-        sick.replica._node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
+        sick.replica._running.node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
         run.clients[0]._ask(calls.set_data(b"/burst", b"more"))
         run._await("lag", lambda: sick.replica.last_index < leader.replica.applied_index)
         other.end()
@@ -130,8 +130,8 @@ def test_a_follower_that_lags_stays_closed_while_another_at_its_limit_makes_the_
         last_index = sick.replica.last_index
         assert last_index < other.replica.last_index - 10
         stop_writes(run, catch_up, flood, other)
-        other.replica._node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
-        run._await("rate of 0", lambda: not sick.replica._backpressure._quorum_rate)
+        other.replica._running.node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
+        run._await("rate of 0", lambda: not sick.replica._running.backpressure._quorum_rate)
         new_holder(run, 7)
         assert sick.replica.last_index == last_index
         other.end()
@@ -158,12 +158,12 @@ def test_the_leader_and_the_follower_log_that_the_follower_is_behind(play, monke
 def test_a_full_disk_under_backpressure_ends_with_the_fault(play):
     def steps(run, catch_up, flood, server):
         stop_writes(run, catch_up, flood, server)
-        server.run(lambda: server.replica._room_changed(False))
+        server.run(lambda: server.replica._running.room_changed(False))
         catch_up.mend()
         run._await("checkpoint", lambda: not server.replica.has_backpressure)
-        assert server.replica._throttle.count
-        server.run(lambda: server.replica._room_changed(True))
-        run._await("the writes that waited", lambda: not server.replica._throttle.count)
+        assert server.replica._running.proposals.throttle.count
+        server.run(lambda: server.replica._running.room_changed(True))
+        run._await("the writes that waited", lambda: not server.replica._running.proposals.throttle.count)
 
     play(steps, voters=0)
 

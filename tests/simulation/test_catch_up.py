@@ -59,7 +59,7 @@ def test_entries_that_left_memory_come_from_the_disk_while_no_member_can_checkpo
         catch_up.fail(other)
         last_index = away.replica.last_index
         leave_behind(catch_up, away)
-        assert leader.replica._node.first_index > last_index + 10
+        assert leader.replica._running.node.first_index > last_index + 10
         catch_up.bring_back(away)
         assert not run.reached["snapshot"]
 
@@ -79,7 +79,7 @@ def test_a_damaged_record_leads_to_a_snapshot_and_is_gone_at_the_next_start(play
                 flip_byte(path, records[0].end - 20)
                 break
         away.start()
-        log = leader.replica._node.raft.log
+        log = leader.replica._running.node.raft.log
         run.let_pass(1.0, until=lambda: log.oldest_index > needed_index)
         assert log.oldest_index == needed_index + 1
         catch_up.bring_back(away)
@@ -105,9 +105,9 @@ def test_a_leader_that_cannot_checkpoint_hands_over(play):
 
 def test_a_leader_whose_checkpoint_hangs_hands_over(play):
     def steps(run, _catch_up, leader, _other, _third):
-        leader.replica._checkpointer._pool._busy_until_s = run.world.now_s + 1_000
+        leader.replica._running.checkpointer._pool._busy_until_s = run.world.now_s + 1_000
         run._await("other leader", lambda: run.leader() not in (None, leader))
-        leader.replica._checkpointer._pool._busy_until_s = 0
+        leader.replica._running.checkpointer._pool._busy_until_s = 0
 
     play(steps)
 
@@ -156,7 +156,7 @@ def test_a_transfer_outlives(play, monkeypatch, obstacle):
         away.start()
         run._await("stream", lambda: sent)
         catch_up.write(1.0)
-        stream, store = leader.peers.admission._streams[3], leader.replica._store
+        stream, store = leader.peers.admission._streams[3], leader.replica._startup.store
         if obstacle == "larger map":
             store._grow()
         elif obstacle == "failed checkpoint":

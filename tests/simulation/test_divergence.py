@@ -154,7 +154,7 @@ def test_digests_agree_whenever_each_member_took_its_checkpoint(cell: Calm) -> N
         cell.create(b"/%d" % machine.number + b"long" * 200)
         cell.await_round()
         assert machine.process is not None
-        machine.process.run(machine.replica._checkpointer.begin)
+        machine.process.run(machine.replica._running.checkpointer.begin)
     digests = [machine.replica.digests for machine in cell.machines.values()]
     assert len({(each.index, each.value) for each in digests}) == 1
     assert not any(each.mismatches for each in digests)
@@ -263,7 +263,7 @@ def test_a_leader_stands_by_its_verdict_since_a_member_may_have_acted_on_it(cell
     (leader,), (first, late) = cell.in_role("leader"), cell.in_role("follower")
     late.end()
     diverge(cell, {leader: b"dada"})
-    cell.until(lambda: first.replica._digests._evidence is not None)
+    cell.until(lambda: first.replica._running.digests._evidence is not None)
     at, value = first.replica.digests.index, first.replica.digests.value
     assert leader.process is not None
     raft_id = leader.replica.roster.raft_id(late.number)
@@ -287,7 +287,7 @@ def test_after_a_change_of_leader_only_the_new_leaders_verdict_counts(cell: Calm
     old.process.run(partial(old.replica.transfer_leadership, new.number))
     cell.until(lambda: cell.leader() is new)
     new.process.run(
-        partial(new.replica._peer_events.received, old.replica._running.id, FrameKind.DIGEST_VERDICT, verdict)
+        partial(new.replica._peer_events.received, old.replica._running.node.id, FrameKind.DIGEST_VERDICT, verdict)
     )
     cell.until(lambda: old.number in cell.exits)
     cell.restart_who_exits(b"dada")
@@ -298,17 +298,17 @@ def test_after_a_change_of_leader_only_the_new_leaders_verdict_counts(cell: Calm
 def test_a_verdict_is_void_if_its_member_is_elected_while_it_keeps_the_evidence(cell: Calm) -> None:
     (old,), (new,) = cell.in_role("leader"), cell.in_role("follower")
     copying: Deferred[str] = Deferred()
-    new.replica._digests._keep_evidence = lambda: copying
+    new.replica._running.checkpoints.keep_evidence = lambda: copying
     diverge(cell, {new: b"dada"})
-    cell.until(lambda: new.replica._digests._evidence is not None)
+    cell.until(lambda: new.replica._running.digests._evidence is not None)
     assert old.process is not None
-    new.replica._digests._compute = lambda: None  # its thread is busy
+    new.replica._running.checkpoints.digest = lambda _machine: None  # its thread is busy
     old.process.run(partial(old.replica.transfer_leadership, new.number))
     cell.until(lambda: cell.leader() is new)
     copying.callback("kept")
     cell.let_pass(5)
     assert not cell.exits
-    new.replica._digests._compute = new.replica._compute_digest
+    del new.replica._running.checkpoints.digest
     cell.until(lambda: bool(cell.exits))
     cell.restart_who_exits(b"dada")
     assert (old.number in cell.exits, new.number in cell.exits) == (True, False)
@@ -320,9 +320,17 @@ def test_a_state_that_an_earlier_leader_upheld_is_not_given_up_to_a_late_majorit
     own, theirs, index = 11, 22, 7
     configuration = SimpleNamespace(voters={1, 2, 3}, members={1, 2, 3})
     node = SimpleNamespace(id=1, leader=2, term=1, applied_index=index, configuration=configuration)
+    node.raft = SimpleNamespace(options=SimpleNamespace(election_ticks=10))
     keep_evidence = Mock(return_value=Deferred())
     status = DigestStatus()
-    digests = Digests(status, Mock(), Mock(), 10, Mock(), lambda: succeed(own), Mock(), keep_evidence, int, Mock())
+    digests = Digests(
+        status,
+        Mock(),
+        Mock(),
+        Mock(),
+        Mock(number=int),
+        Mock(digest=lambda _: succeed(own), keep_evidence=keep_evidence),
+    )
     digests.received(node, 2, DigestRequest(index))
     if was_upheld:
         digests.received(node, 2, Verdict(1, index, own))
@@ -336,7 +344,7 @@ def test_a_state_that_an_earlier_leader_upheld_is_not_given_up_to_a_late_majorit
 @pytest.mark.parametrize("cell", [2], indirect=True)
 def test_under_a_leader_that_gives_no_verdict_a_member_that_differs_only_stops_serving(cell: Calm) -> None:
     (leader,), (odd,) = cell.in_role("leader"), cell.in_role("follower")
-    leader.replica._digests._decide = lambda *_: None  # as in znoded 0.3
+    leader.replica._running.digests._decide = lambda *_: None  # as in znoded 0.3
     diverge(cell, {odd: b"dada"})
     cell.until(lambda: cell.alarms() == subjects(odd))
     cell.let_pass(10)
@@ -402,7 +410,7 @@ def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repair
     corrupt(odd.tree, b"/a")
     corrupt(host.tree, b"/a")
     cell.until(lambda: host.member.state.divergences > 0 and not odd.parts.feed.has_subscribers)
-    assert (odd.replica._digests._evidence, cell.served()) == (None, {b"data"})
+    assert (odd.replica._running.digests._evidence, cell.served()) == (None, {b"data"})
     cell.until(lambda: not odd.runs)
     odd.start()
     cell.until(lambda: not host.health.fault and not right.health.fault)
@@ -428,8 +436,8 @@ def test_a_leader_with_a_damaged_checkpoint_rewrites_it_and_sends_nobody_to_repa
     cell.create(b"/a")
     cell.await_round()
     leader = cell.leader()
-    store = leader.replica._store
-    leader.process.run(leader.replica._checkpointer.begin)
+    store = leader.replica._startup.store
+    leader.process.run(leader.replica._running.checkpointer.begin)
     cell.until(lambda: store.index == leader.replica.applied_index)
     the_node_a = SimpleNamespace(choice=lambda items: (b"/a", dict(items)[b"/a"]), randrange=lambda limit: limit - 1)
     assert flip_stored_value(store, the_node_a)
@@ -451,11 +459,11 @@ def test_a_sole_voter_verifies_its_checkpoint_when_a_proxy_differs_and_not_when_
     cell.until(lambda: bool(cell.in_role("observer")))
     if not observer_runs:
         cell.in_role("observer")[0].end()
-    digests, store, verified = leader.replica._digests, leader.replica._store, []
-    digests._verify = lambda verify=digests._verify: verified.append(True) or verify()
+    checkpointer, store, verified = leader.replica._running.checkpointer, leader.replica._startup.store, []
+    checkpointer.verify = lambda verify=checkpointer.verify: verified.append(True) or verify()
     cell.create(b"/a")
     host = cell.add_proxy(21, leader.number)
-    leader.process.run(leader.replica._checkpointer.begin)
+    leader.process.run(leader.replica._running.checkpointer.begin)
     cell.until(lambda: store.index == leader.replica.applied_index)
     assert not verified
     the_node_a = SimpleNamespace(choice=lambda items: (b"/a", dict(items)[b"/a"]), randrange=lambda limit: limit - 1)

@@ -111,7 +111,7 @@ def test_after_slow_disks_a_hung_leader_is_replaced_as_soon_as_before():
         disks.fail_over(restarts=True)
         run.disk_faults.mend()
         run.let_pass(8.0)
-        assert not any(each.replica._node.raft.pace.slack_ticks for each in run.machines.values())
+        assert not any(each.replica._running.node.raft.pace.slack_ticks for each in run.machines.values())
         run.disk_faults.hang_for_long(run.leader())
 
     play(steps)

@@ -11,7 +11,7 @@ from znoded.config import parse
 from znoded.member.replication import make_peers
 from znoded.zab_raft.core.messages import EntryKind
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.options import CellOptions, founding_table
+from znoded.zab_raft.replica.options import CellOptions, Environment, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.options import StorageOptions
@@ -23,7 +23,7 @@ NEVER_MS = 10**9
 def standalone_replica(reactor: PumpReactor, storage: StorageOptions, files: Files | None = None) -> Replica:
     """The replica of a member without peers, not started."""
     options = CellOptions(storage, Membership(), founding_table(Membership()))
-    return Replica(reactor, options, partial(make_peers, parse({}), reactor), files)
+    return Replica(reactor, options, partial(make_peers, parse({}), reactor), Environment(files or Files()))
 
 
 def commands_in_log(log_path: Path, checkpoint_index: int = 0, checkpoint_term: int = 0) -> list[bytes]:
@@ -64,7 +64,7 @@ class JournalMember:
     def checkpoint(self) -> None:
         """Have the checkpoint's interval pass and return when the checkpoint was stored, or has failed."""
         self.reactor.advance(NEVER_MS / 1000)
-        self.reactor.result_of(self.replica._checkpointer.idle)
+        self.reactor.result_of(self.replica._running.checkpointer.idle)
 
     def stop(self) -> None:
         self.reactor.result_of(self.replica.stop())

@@ -77,8 +77,8 @@ def test_two_voters_go_on_when_the_damaged_one_had_the_longer_log(quick_path: Pa
         cell.run(0.5)
         cell[1].start()
         cell.run(0.01)
-        cell[1].replica._elections._stand()
-        cell.run_until(lambda: cell[1].replica._running.role is Role.LEADER)
+        cell[1].replica._running.elections._stand()
+        cell.run_until(lambda: cell[1].replica._running.node.role is Role.LEADER)
         cell[2].cut_power()
     cell.run(0.1)
     assert cell[1].replica.last_index > cell[2].replica.last_index
@@ -102,7 +102,7 @@ def test_only_the_partner_is_excused_and_only_for_what_followed_the_change_to_tw
     cell.run(0.1)
     cell[1].kill()
     damage(cell[1])
-    raft = cell[1].start().replica._running.raft
+    raft = cell[1].start().replica._running.node.raft
     raft.step(VoteRequest(candidate, 1, term + 1, False, False, changed_at - lacks, term, 0, 0))
     assert (raft.vote == candidate) == is_granted
 
@@ -145,8 +145,8 @@ def test_two_voters_go_on_when_damage_after_an_unfinished_election_hides_the_las
     cell[2].kill()
     cell.propose(1, 2)
     cell.run(0.01)
-    cell[1].replica._running.step(VoteRequest(2, 1, cell[1].replica.term + 1, False, True, 0, 0, 0, 0))
-    cell[1].replica._turn()
+    cell[1].replica._running.node.step(VoteRequest(2, 1, cell[1].replica.term + 1, False, True, 0, 0, 0, 0))
+    cell[1].replica._driver.turn()
     cell.run(0.01)
     cell[1].kill()
     (cell[1].directory / "log" / NOTE_FILE).unlink(missing_ok=True)
@@ -165,8 +165,8 @@ def test_a_third_leader_ends_the_partnership_also_before_the_log_is_applied(quic
     cell[1].kill()
     cell[2].start()
     assert read_standing(str(cell[2].directory), None).pair_term
-    cell[2].replica._running.step(Heartbeat(3, 2, 9, 0, 0))
-    cell[2].replica._turn()
+    cell[2].replica._running.node.step(Heartbeat(3, 2, 9, 0, 0))
+    cell[2].replica._driver.turn()
     assert not read_standing(str(cell[2].directory), None).pair_term
 
 

@@ -22,7 +22,7 @@ from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import CellOptions, Environment
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Batch, Log
@@ -154,15 +154,8 @@ class TestMember:
         application = application_of(self.journal, self.errors.append)
         if cell.heals:
             application = application._replace(restart=self._restart, membership_command=membership_command)
-        self.replica = Replica(
-            cell.reactor,
-            options,
-            self._make_peers,
-            Files(),
-            self._make_log_thread,
-            cast(Any, Pool),
-            cell.random_below(self.number),
-        )
+        environment = Environment(Files(), self._make_log_thread, cast(Any, Pool), cell.random_below(self.number))
+        self.replica = Replica(cell.reactor, options, self._make_peers, environment)
         self.replica.bus.on(FrameKind.TELL, lambda _raft_id, payload: self.journal.told(payload))
         _members.append(self)
         self.started = self.replica.start(application)
@@ -186,7 +179,7 @@ class TestMember:
         del self._cell.network.ends[self.number]
 
     def _end(self) -> None:
-        self.replica._life.failed = True
+        self.replica._driver.failed = True
         self.replica._startup.close()
         self._peers.is_open = False
         if self.replica.has_entered:
@@ -257,7 +250,7 @@ class Cell:
         if self[number].replica.has_leader:
             hand_over(self.leader.replica, number)
         else:
-            self[number].replica._elections._stand()
+            self[number].replica._running.elections._stand()
         self.run_until(lambda: all(each.replica.leader == number for each in self.running))
         self.run_until(lambda: self[number].replica.leads)
 
@@ -344,7 +337,7 @@ class Cell:
 
     def checkpoint(self, number: int) -> None:
         replica = self[number].replica
-        self.result_of(replica._checkpointer.begin())
+        self.result_of(replica._running.checkpointer.begin())
 
     def __str__(self) -> str:
         return ", ".join(

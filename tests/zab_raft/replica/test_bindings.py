@@ -43,7 +43,7 @@ def test_founders_and_later_members_are_recorded_everywhere_and_across_restarts(
     cell[2].kill()
     cell[2].start()
     assert all(recorded(each) == actual(cell) for each in cell.running)
-    assert cell[4].replica._peers.incarnations.has(2, cell[2].replica.directory.identity.incarnation)
+    assert cell[4].replica._startup.peers.incarnations.has(2, cell[2].replica.directory.identity.incarnation)
 
 
 def test_a_wiped_member_is_refused_by_members_that_never_met_it_until_it_is_replaced(quick_path: Path) -> None:
@@ -69,10 +69,10 @@ def test_an_upgrade_records_the_directories_that_were_seen_and_gives_no_voters_i
     cell = Cell(quick_path).start()
     cell.run(0.3)
     assert not any(recorded(cell[1]).values())
-    cell[1].replica._peers.incarnations.admit(2, cell[2].replica.directory.identity.incarnation)
+    cell[1].replica._startup.peers.incarnations.admit(2, cell[2].replica.directory.identity.incarnation)
     cell.level = Level.SAFETY
     for each in cell.running:
-        each.replica._peers.levels.supported = Level.SAFETY
+        each.replica._startup.peers.levels.supported = Level.SAFETY
     cell.run_until(lambda: recorded(cell[2]) == {**actual(cell), 3: ""})
     wipe(cell[3])
     cell[3].start()

@@ -12,8 +12,8 @@ from tests.zab_raft.replica.journal import CellJournal, command
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot
 from znoded.zab_raft.peers.wire import Forward, FrameKind
 from znoded.zab_raft.replica import options as options_module
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.loop.ready_loop import TURN_S
-from znoded.zab_raft.replica.replica import Replica
 
 #: How long a machine takes to apply a command, if the test says so.
 APPLYING_S = 0.0002
@@ -413,19 +413,19 @@ def test_member_that_applies_a_long_log_leaves_others_their_turns(
     written = cell.write(1, 3_000, size_bytes=100)
     cell.settle()
     turns_s = []
-    apply_batch, turn = CellJournal.apply_batch, Replica._turn
+    apply_batch, turn = CellJournal.apply_batch, Driver.turn
 
     def apply_slowly(journal: CellJournal, first_index: int, commands: list[bytes]) -> None:
         apply_batch(journal, first_index, commands)
         cell.reactor.rightNow += len(commands) * APPLYING_S
 
-    def time_turn(replica: Replica) -> None:
+    def time_turn(driver: Driver) -> None:
         began_s = cell.reactor.seconds()
-        turn(replica)
+        turn(driver)
         turns_s.append(cell.reactor.seconds() - began_s)
 
     monkeypatch.setattr(CellJournal, "apply_batch", apply_slowly)
-    monkeypatch.setattr(Replica, "_turn", time_turn)
+    monkeypatch.setattr(Driver, "turn", time_turn)
     monkeypatch.setattr(options_module, "APPLYING_BYTES", 10_000)
     cell[2].cut_power()
     cell[2].start()
@@ -442,7 +442,7 @@ def test_turns_that_are_taken_at_once_do_not_add_to_those_that_are_due(quick_pat
     cell.settle()
     replica = cell[1].replica
     for _ in range(3):
-        replica._wake()
-        replica._turn()
-    due = [call for call in cell.reactor.getDelayedCalls() if call.func == replica._woken]
+        replica._driver.wake()
+        replica._driver.turn()
+    due = [call for call in cell.reactor.getDelayedCalls() if call.func == replica._driver._woken]
     assert len(due) == 1

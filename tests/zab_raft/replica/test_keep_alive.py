@@ -10,7 +10,7 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
     """These members neither tick nor read, as in a long command."""
     replicas = [cell[number].replica for number in numbers]
     for replica in replicas:
-        replica._tick_timer.cancel()
+        replica._running._tick_timer.cancel()
         replica._peer_events.received = lambda *_frame: None
     for _ in range(round(seconds * 20)):
         cell.run(0.05)
@@ -18,7 +18,7 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
             replica.keep_alive()
     for replica in replicas:
         del replica._peer_events.received
-        replica._tick()
+        replica._running._tick()
     cell.run(1)
 
 

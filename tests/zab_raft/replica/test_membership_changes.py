@@ -184,7 +184,7 @@ def test_a_new_leader_does_not_know_the_lag_of_a_member_that_died_before(quick_p
 def hang(cell: Cell, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """As by SIGSTOP: its connections stand, and it takes nothing from them and stands for no election."""
     monkeypatch.setattr(cell[number].replica._peer_events, "received", lambda *_: None)
-    monkeypatch.setattr(cell[number].replica._running, "tick", lambda: None)
+    monkeypatch.setattr(cell[number].replica._running.node, "tick", lambda: None)
     cell.run(3 * cell[number].replica._options.election_ms / 1000)
 
 

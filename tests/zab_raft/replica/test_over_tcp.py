@@ -94,7 +94,7 @@ def test_three_members_write_read_hand_over_and_come_back_by_a_snapshot(quick_pa
     yield reactor_until(reactor, lambda: all(member.has(written) for member in others))
     for member in others:
         for _ in range(2):
-            yield member.replica._checkpointer.begin()
+            yield member.replica._running.checkpointer.begin()
 
     yield leader.start()
     yield reactor_until(reactor, lambda: leader.has(written))

@@ -83,7 +83,7 @@ def test_large_batch_is_split_in_order(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(proposals_module, "BATCH_BYTES_LIMIT", 100)
     member = JournalMember(tmp_path).start()
     commands = [b"%d" % number * 20 for number in range(10)] + [b"x" * 500, b"y"]
-    node = member.replica._running
+    node = member.replica._running.node
     proposed = Mock(wraps=node.propose)
     monkeypatch.setattr(node, "propose", proposed)
     member.write(*commands)
@@ -201,13 +201,13 @@ def test_restart_between_checkpoint_and_log_end_replays_only_the_rest(tmp_path: 
 def gate_of_checkpoints(member: JournalMember, monkeypatch: pytest.MonkeyPatch) -> threading.Event:
     """No checkpoint is stored until it is set."""
     gate = threading.Event()
-    write = member.replica._store.write
+    write = member.replica._startup.store.write
 
     def write_later(changes: Changes, index: int, term: int) -> None:
         assert gate.wait(30)
         write(changes, index, term)
 
-    monkeypatch.setattr(member.replica._store, "write", write_later)
+    monkeypatch.setattr(member.replica._startup.store, "write", write_later)
     return gate
 
 
@@ -219,7 +219,7 @@ def test_log_keeps_what_came_while_the_checkpoint_was_stored(tmp_path: Path, mon
     for _ in range(10):
         member.write(bytes(1000))
     gate.set()
-    member.reactor.result_of(member.replica._checkpointer.idle)
+    member.reactor.result_of(member.replica._running.checkpointer.idle)
     member.write(b"behind the removal of segments")
     shutil.copytree(tmp_path / "data", tmp_path / "copy")
     member.stop()
@@ -235,7 +235,7 @@ def test_a_checkpoint_that_became_due_meanwhile_follows_without_another_write(
     member.write(bytes(100))
     assert member.journal.dirty_bytes == 100
     gate.set()
-    member.reactor.run_until(lambda: member.replica._store.index == member.replica.applied_index)
+    member.reactor.run_until(lambda: member.replica._startup.store.index == member.replica.applied_index)
     assert member.journal.dirty_bytes == 0
     member.stop()
 
@@ -243,9 +243,9 @@ def test_a_checkpoint_that_became_due_meanwhile_follows_without_another_write(
 def test_failed_checkpoint_is_tried_again_with_its_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     member = JournalMember(tmp_path, checkpoint_bytes=100).start()
     with monkeypatch.context() as patch:
-        patch.setattr(member.replica._store, "write", no_room)
+        patch.setattr(member.replica._startup.store, "write", no_room)
         member.write(bytes(100))
-        member.reactor.result_of(member.replica._checkpointer.idle)
+        member.reactor.result_of(member.replica._running.checkpointer.idle)
         assert member.journal.dirty_bytes == 100
         member.write(bytes(100))  # does not begin another at once
         assert member.journal.dirty_bytes == 200
@@ -263,7 +263,7 @@ def test_checkpoint_that_meets_a_fault_of_the_program_ends_the_member(
     member = JournalMember(tmp_path).start()
     member.write(b"a")
     with monkeypatch.context() as patch:
-        patch.setattr(member.replica._store, "write", lambda *_: 1 / 0)
+        patch.setattr(member.replica._startup.store, "write", lambda *_: 1 / 0)
         member.checkpoint()
     assert [type(error) for error in member.errors] == [ZeroDivisionError]
     assert not member.replica.propose([b"b"])
@@ -360,7 +360,7 @@ def test_backup_into_a_directory_that_exists_fails(tmp_path: Path) -> None:
 def test_backup_of_a_member_that_must_not_go_on_fails(tmp_path: Path) -> None:
     member = JournalMember(tmp_path / "data").start()
     member.write(b"a")
-    member.replica._life.fail(OSError("the disk is gone"))
+    member.replica._driver.fail(OSError("the disk is gone"))
     with pytest.raises(CheckpointFailed):
         member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
 
@@ -381,7 +381,7 @@ def test_backup_fails_when_the_checkpoint_cannot_be_stored(tmp_path: Path, monke
     member = JournalMember(tmp_path / "data").start()
     member.write(b"a")
     with monkeypatch.context() as patch:
-        patch.setattr(member.replica._store, "write", no_room)
+        patch.setattr(member.replica._startup.store, "write", no_room)
         with pytest.raises(CheckpointFailed, match="no backup was made: the checkpoint cannot be stored"):
             member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
     assert not (tmp_path / "backup").exists()

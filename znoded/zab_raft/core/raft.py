@@ -64,6 +64,7 @@ class Raft:
         hard_state: HardState,
         options: Options,
         random_below: Callable[[int], int],
+        *,
         floor: LogEnd,
         partner: Partner | None,
     ) -> None:

@@ -1,4 +1,4 @@
-"""Whether a replica still runs: the flags that all its parts check, and the one way to fail."""
+"""Runs the Raft core on the reactor: schedules the turns of its loop, and stops everything at the first error."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
 
-from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.interface import Reactor, call_soon_of
 from znoded.zab_raft.replica.waiters import Waiters
 
 
-class Lifecycle:
+class Driver:
     """`on_failed(error)` is called once, at the first error."""
 
     def __init__(self, reactor: Reactor, on_failed: Callable[[BaseException], None]) -> None:
@@ -22,7 +22,31 @@ class Lifecycle:
         self.is_sound = True
         self.error: BaseException | None = None
         self.waiters = Waiters(reactor)
+        self.reactor = reactor
+        self.call_soon = call_soon_of(reactor)
         self._on_failed = on_failed
+        self._take_turn: Callable[[], None] = lambda: None
+        self._turn_is_due = False
+
+    def start(self, take_turn: Callable[[], None]) -> None:
+        """Turns do nothing before this."""
+        self._take_turn = take_turn
+
+    def turn(self) -> None:
+        """Take a turn now. One that is due stays due: otherwise each would schedule another, and they would add up."""
+        if not self.failed:
+            self.guarded(self._take_turn)
+            self.waiters.poke()
+
+    def wake(self) -> None:
+        """Take a turn soon, together with all else that comes in meanwhile."""
+        if not self._turn_is_due:
+            self._turn_is_due = True
+            self.call_soon(self._woken)
+
+    def _woken(self) -> None:
+        self._turn_is_due = False
+        self.turn()
 
     def close(self) -> None:
         """An orderly stop begins."""

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import random
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from hashlib import sha256
+from typing import NamedTuple
+
+from twisted.python.threadpool import ThreadPool
 
 from znoded.addresses import host_of, is_loopback, is_wildcard, listens_at
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
 from znoded.zab_raft.peers.bootstrap import Table
+from znoded.zab_raft.storage.checkpointer import checkpoint_pool
+from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.options import StorageOptions
 
 #: About how much is applied in one go, which takes some milliseconds: everybody waits for that.
@@ -96,3 +104,12 @@ class CellOptions:
             applying_bytes=STANDALONE_APPLYING_BYTES if self.standalone else APPLYING_BYTES,
             applied_bytes=self.tail_bytes + self.log_backlog_bytes,
         )
+
+
+class Environment(NamedTuple):
+    """A replica's files, threads and randomness. A simulation replaces them."""
+
+    files: Files = Files()
+    make_log_thread: Callable[..., LogThread] = LogThread
+    make_pool: Callable[[], ThreadPool] = checkpoint_pool
+    random_below: Callable[[int], int] = random.SystemRandom().randrange

@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Mode, Progress
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 
 #: How often the leader checks. It is also the time that the commit notice has to leave.
 POLL_S = 0.005
@@ -29,16 +28,13 @@ class Removal(NamedTuple):
 
 
 class RemovalNotice:
-    """`wake()` asks for a turn of the `ReadyLoop`."""
+    """Delays the application of a removal at the leader, until the removed members were sent its commit."""
 
-    def __init__(
-        self, reactor: Reactor, node: Node, life: Lifecycle, connected: Callable[[int], bool], wake: Callable[[], None]
-    ) -> None:
-        self._reactor = reactor
+    def __init__(self, node: Node, driver: Driver, connected: Callable[[int], bool]) -> None:
+        self._reactor = driver.reactor
         self._node = node
-        self._life = life
+        self._driver = driver
         self._connected = connected
-        self._wake = wake
 
     def proposed(self, removal: Removal) -> None:
         """Everything before the entry is applied."""
@@ -48,9 +44,9 @@ class RemovalNotice:
 
     def _poll(self, removal: Removal, polls_left: int) -> None:
         node, index = self._node, removal.entry_index
-        if self._life.failed or node.leading_term != removal.term or not polls_left:
+        if self._driver.failed or node.leading_term != removal.term or not polls_left:
             node.holds_committed = False
-            self._wake()
+            self._driver.wake()
             return
         if node.committed_index >= index:
             is_sent = all(_was_sent(progress, index) for progress in self._listeners(removal))

@@ -1,21 +1,301 @@
-"""Heartbeats during long work on the reactor, so that one large request does not cause an election.
-
-The work calls in from its loops, in the middle of a command. Therefore the Raft core is only read here, and the
-messages carry no commit index and confirm no read: they are what a delayed first heartbeat of the term would be.
-"""
+"""A replica that is in its cluster: the assembly of its parts, their tick, and their orderly stop."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Generator
+from typing import Any
+
+from twisted.internet.defer import Deferred, inlineCallbacks
+from twisted.internet.interfaces import IDelayedCall
+
 from znoded.zab_raft.core.messages import NOBODY, Heartbeat, HeartbeatResponse
-from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.bus import PeerBus
+from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
+from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer, SyncCounts
+from znoded.zab_raft.replica.checkpoints.watchdog import CheckpointWatchdog
+from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.leadership.elections import Elections
+from znoded.zab_raft.replica.leadership.handover import Handover, LossyLeader
+from znoded.zab_raft.replica.leadership.health import StallDetector
+from znoded.zab_raft.replica.loop.applier import Applier
+from znoded.zab_raft.replica.loop.backpressure import Backpressure
+from znoded.zab_raft.replica.loop.log_reads import LogReads
+from znoded.zab_raft.replica.loop.log_writer import LogWriter
+from znoded.zab_raft.replica.loop.proposals import Proposals
+from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
+from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
+from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
+from znoded.zab_raft.replica.options import Environment
+from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
+from znoded.zab_raft.replica.recovery.repair import finish_repair
+from znoded.zab_raft.replica.startup.state import Recovered
+from znoded.zab_raft.replica.timings import Timings
+from znoded.zab_raft.storage.checkpointer import Checkpointer
+from znoded.zab_raft.storage.log import Batch
+from znoded.zab_raft.storage.log_thread import tell_room
 
 #: A member that is busy for longer falls silent, so that the others replace it.
 BUSY_LIMIT_S = 30.0
 
 
+#: How long a member that stops waits for its proposals, and then for another leader.
+STOP_TIMEOUT_S = 2.0
+
+
+class RunningReplica:
+    """Each part is built after those that it calls. It is the `LogListener`, since the log comes first.
+
+    `on_writable(flag)` is called when the disk is full, and when it has room again.
+    """
+
+    def __init__(
+        self,
+        recovered: Recovered,
+        application: Application,
+        *,
+        driver: Driver,
+        environment: Environment,
+        bus: PeerBus,
+        reads: ReadBarrier,
+        timings: Timings,
+        sync_counts: SyncCounts,
+        digest_status: DigestStatus,
+        on_writable: Callable[[bool], None],
+    ) -> None:
+        """Raises OSError."""
+        node, options, directory, peers = recovered.node, recovered.options, recovered.directory, recovered.peers
+        reactor, machine, election_ticks = driver.reactor, application.machine, options.core.election_ticks
+        self.node = node
+        self.is_being_repaired = recovered.is_being_repaired
+        self._reactor = reactor
+        self._options = options
+        self._directory = directory
+        self._peers = peers
+        self._driver = driver
+        self._reads = reads
+        self._on_writable = on_writable
+        self._tick_timer: IDelayedCall | None = None
+        self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
+        timings.syncs = recovered.log.syncs
+
+        self.members = members = MembershipTracker(node, recovered.cell, peers, directory, options, application)
+        events = EventLog(reactor, members.number, options.standalone)
+        self.proposals = proposals = Proposals(
+            node=node,
+            driver=driver,
+            members=members,
+            peers=peers,
+            application=application,
+            options=options,
+            batch_delay=timings.batch_delay,
+        )
+        self.elections = elections = Elections(
+            node=node,
+            driver=driver,
+            members=members,
+            proposals=proposals,
+            peers=peers,
+            application=application,
+            events=events,
+            timings=timings,
+        )
+        self.handover = Handover(node, driver, peers, environment.random_below)
+        self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
+        self.checkpointer = checkpointer = Checkpointer(
+            reactor, options.storage, recovered.store, machine, environment.make_pool()
+        )
+        self.checkpoints = checkpoints = Checkpoints(
+            node=node,
+            driver=driver,
+            checkpointer=checkpointer,
+            directory=directory,
+            members=members,
+            log=log,
+            events=events,
+            timings=timings,
+        )
+        self.snapshots = SnapshotTransfer(
+            node=node,
+            driver=driver,
+            checkpoints=checkpoints,
+            machine=machine,
+            members=members,
+            peers=peers,
+            log=log,
+            events=events,
+            counts=sync_counts,
+        )
+        self.digests = Digests(digest_status, application, driver, peers, members, checkpoints)
+        self.backpressure = Backpressure(
+            node=node,
+            options=options,
+            throttle=proposals.throttle,
+            checkpointer=checkpointer,
+            peers=peers,
+            bus=bus,
+            events=events,
+        )
+        self.stalls = StallDetector(election_ticks, reads.add)
+        self._lossy_leader = LossyLeader(election_ticks, peers.lossy, self.handover.hand_over)
+        self._watchdog = CheckpointWatchdog(election_ticks, checkpointer, events, self.handover.hand_over)
+        self._log_reads = LogReads(node, driver, directory.log_path, environment.make_pool(), events)
+        applier = Applier(
+            driver=driver,
+            machine=machine,
+            proposals=proposals,
+            members=members,
+            elections=elections,
+            digests=self.digests,
+            checkpointer=checkpointer,
+        )
+        self._loop = ReadyLoop(
+            node=node,
+            driver=driver,
+            peers=peers,
+            proposals=proposals,
+            reads=reads,
+            log=log,
+            log_reads=self._log_reads,
+            snapshots=self.snapshots,
+            elections=elections,
+            applier=applier,
+            timings=timings,
+        )
+        bus.on(FrameKind.CONFIGURED, members.file_reported)
+        bus.on(FrameKind.APPLICANT, members.take_applicant)
+
+    def start(self) -> None:
+        self._driver.start(self._loop.turn)
+        self.log.thread.start()
+        self.checkpointer.start(self.checkpoints)
+        self._log_reads.pool.start()
+        self.members.changed()
+        self._schedule_tick()
+        self._on_writable(not self._driver.closed)
+        if self.node.configuration.voters == {self.node.id}:
+            self.node.campaign()  # nobody else could
+        self._driver.turn()
+
+    @property
+    def reaches_leader(self) -> bool:
+        return self.node.leader != NOBODY and self.members.is_connected(self.node.leader)
+
+    def has_begun_term(self) -> bool:
+        return self.members.leads and not self.proposals.waiting and self.node.applied_index == self.node.last_index
+
+    def transfer_leadership(self, number: int | None) -> None:
+        """At the leader: hand over to the voter with this number, by default to the most current one."""
+        if number is None:
+            self.handover.resign()
+        else:
+            self.handover.hand_over_to(self.members.roster.raft_id(number))
+
+    def drained(self) -> Deferred[None]:
+        """A standalone member waits for a slow disk. Nobody waits for a checkpoint, so not for the throttle."""
+        own = self.proposals.own
+        if self._options.standalone:
+            return self._driver.wait_until(lambda: not own or not self.log.disk.has_room, timeout_s=None)
+        return self._driver.wait_until(lambda: not own, STOP_TIMEOUT_S)
+
+    @inlineCallbacks
+    def stop(self) -> Generator[Deferred[Any], Any, None]:
+        """Finish the proposals, hand over, close the connections and the log, and store a last checkpoint."""
+        yield self.drained()
+        self.handover.resign()
+        yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
+        self.elections.withdraw()
+        if self._tick_timer and self._tick_timer.active():
+            self._tick_timer.cancel()
+        yield self._peers.stop()
+        yield self.log.thread.stop()
+        self._driver.halt()
+        yield self.checkpointer.idle
+        yield self.checkpointer.begin()
+        self.checkpointer.stop()
+        self._log_reads.pool.stop()
+
+    # ---- ticks
+
+    def _schedule_tick(self) -> None:
+        # From now, not from when the last one was due: ticks that were missed are not made up for.
+        self._tick_timer = self._reactor.callLater(self._options.heartbeat_ms / 1000, self._tick)
+
+    def _tick(self) -> None:
+        self._schedule_tick()
+        if self._driver.failed:
+            return
+        node, disk = self.node, self.log.disk
+        self._driver.guarded(node.tick)
+        self._reads.tick()
+        self.log.notes.tick(node.applied_index)
+        if node.checkpoint_wanted and not self.checkpointer.is_stuck:
+            self.checkpointer.begin()
+        self.backpressure.tick(disk.has_room and not self._driver.closed)
+        self.members.admit(node)
+        if self.members.leads:
+            self.elections.upgrade.tick(node)
+        self._driver.guarded(self.digests.tick, node, self.members.leads)
+        # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
+        disk.tick(self.log.queue.oldest, node.raft.pace)
+        self.handover.tick(disk.hangs or not disk.has_room or self._watchdog.cannot_checkpoint)
+        if disk.is_time_to_hand_over:
+            self.handover.hand_over()
+        if not self._options.standalone:
+            self._lossy_leader.tick(node)
+            self._watchdog.tick(node)
+            self.snapshots.tick()
+            self._log_reads.tick()
+            self.stalls.tick(node, self.reaches_leader)
+        if self.is_being_repaired and node.applied_index and not node.is_below_floor:
+            self.is_being_repaired = False
+            self.checkpointer.in_thread(finish_repair, self._directory)
+        self._driver.turn()
+
+    def keep_alive(self) -> None:
+        """Called often from long work on the reactor: while the tick is overdue, send heartbeats in its place."""
+        if (
+            self._options.standalone
+            or (now_s := self._reactor.seconds()) < self._keep_alive_at_s
+            or self._tick_timer is None
+        ):
+            return
+        due_s, grace_s = self._tick_timer.getTime(), self._options.heartbeat_ms / 2000
+        self._keep_alive_at_s = due_s + grace_s
+        if now_s < due_s + grace_s or now_s - due_s > BUSY_LIMIT_S or self._driver.failed:
+            return
+        self._keep_alive_at_s = now_s + grace_s
+        for message in signs_of_life(self.node):
+            self._peers.send(message.to, FrameKind.RAFT, message)
+        self._peers.push()
+
+    # ---- what the log reports
+
+    def written(self, batch: Batch) -> None:
+        self._loop.written(batch)
+
+    def install(self, ready: Ready) -> None:
+        self.snapshots.install(ready)
+
+    def room_changed(self, has_room: bool) -> None:
+        self.log.disk.room_changed(has_room)
+        self._on_writable(has_room and not self._driver.closed)
+        tell_room(has_room, self._directory.log_path)
+        self._driver.waiters.poke()
+        if not has_room:
+            self.handover.hand_over()
+
+
 def signs_of_life(node: Node) -> list[Heartbeat | HeartbeatResponse]:
-    """A leader's heartbeats, which reset election timers, or a follower's response, which counts for check-quorum."""
+    """A leader's heartbeats, which reset election timers, or a follower's response, which counts for check-quorum.
+
+    They are sent in the middle of a command. Therefore the Raft core is only read here, and the messages carry no
+    commit index and confirm no read: they are what a delayed first heartbeat of the term would be.
+    """
     if node.role is Role.LEADER:
         return [Heartbeat(node.id, member, node.term, 0, 0) for member in node.progress if member != node.id]
     if node.leader != NOBODY:

@@ -86,11 +86,21 @@ class Increment(NamedTuple):
     cell: Changes
 
 
-class Checkpointer:
-    """`next_increment` says what a checkpoint would be called now, None if there is nothing to store.
+class CheckpointListener(Protocol):
+    """Says what is to be stored, and is told the result."""
 
-    `on_stored(snapshot)` is called when a checkpoint is durable, `on_fatal(error)` when one met a fault of the program.
-    """
+    def next_increment(self) -> Increment | None:
+        """What a checkpoint would be now; None if there is nothing to store."""
+
+    def checkpoint_stored(self, snapshot: Snapshot) -> None:
+        """A checkpoint is durable."""
+
+    def checkpoint_crashed(self, error: BaseException) -> None:
+        """A checkpoint met a fault of the program."""
+
+
+class Checkpointer:
+    """Decides when `store` is written."""
 
     def __init__(
         self,
@@ -98,9 +108,6 @@ class Checkpointer:
         options: StorageOptions,
         store: Checkpoint,
         machine: CheckpointedMachine,
-        next_increment: Callable[[], Increment | None],
-        on_stored: Callable[[Snapshot], None],
-        on_fatal: Callable[[BaseException], None],
         pool: ThreadPool,
     ) -> None:
         self.is_stuck = False
@@ -108,11 +115,8 @@ class Checkpointer:
         self.has_failed = False
         self._reactor = reactor
         self._options = options
-        self._store = store
+        self.store = store
         self._machine = machine
-        self._next_increment = next_increment
-        self._on_stored = on_stored
-        self._on_fatal = on_fatal
         self._pool = pool
         self._busy: Deferred[None] = succeed(None)
         self._begun_calls = self._ended_calls = 0
@@ -121,8 +125,9 @@ class Checkpointer:
         self._scrubbed_s = reactor.seconds()
         self._may_compact = True  # not after a failure, until the next scrub
 
-    def start(self) -> None:
+    def start(self, listener: CheckpointListener) -> None:
         """Begin to store what changes."""
+        self._listener = listener
         self._pool.start()
         self._schedule()
 
@@ -151,7 +156,7 @@ class Checkpointer:
     @property
     def steps(self) -> int | None:
         """Grows while the thread's work advances; None if it has none."""
-        return self._ended_calls + self._store.steps if self._begun_calls > self._ended_calls else None
+        return self._ended_calls + self.store.steps if self._begun_calls > self._ended_calls else None
 
     def digest(self, changes: Changes, rest: bytes) -> Deferred[int | None]:
         """The 64-bit digest of the machine's state, given its unstored changes and what it has beside those tables.
@@ -160,16 +165,16 @@ class Checkpointer:
         """
 
         def compute(index: int) -> int | None:
-            tables = self._store.digest(changes, index)
+            tables = self.store.digest(changes, index)
             return None if tables is None else state_digest(tables, rest)
 
-        return self.in_thread(compute, max(self._taken_index, self._store.index))
+        return self.in_thread(compute, max(self._taken_index, self.store.index))
 
     @inlineCallbacks
     def verify(self) -> Generator[Deferred[Any], Any, bool]:
         """Fires with whether the checkpoint was sound. A damaged one is rewritten from memory first."""
         yield self.in_thread(self._scrub)
-        if not self._store.damage:
+        if not self.store.damage:
             return True
         yield self.idle
         if self._timer.active():
@@ -187,15 +192,15 @@ class Checkpointer:
 
     def begin(self) -> Deferred[None]:
         """Begin a checkpoint, unless one is under way or there is nothing to store; fires when the last one ended."""
-        if self._busy.called and (increment := self._next_increment()):
+        if self._busy.called and (increment := self._listener.next_increment()):
             snapshot = increment.snapshot
             self._taken_index = snapshot.index
-            damage = self._store.damage
+            damage = self.store.damage
             try:
                 changes = self._machine.take_everything() if damage else self._machine.take_changes()
                 writing = self.in_thread(self._write, {**changes, **increment.cell}, snapshot, damage)
             except Exception as error:
-                self._on_fatal(error)  # what changed is not known any more; the log still has it
+                self._listener.checkpoint_crashed(error)  # what changed is not known any more; the log still has it
                 return self.idle
             self._busy = writing.addCallbacks(
                 lambda _none: self._stored(snapshot), lambda failure: self._failed(failure, changes)
@@ -210,12 +215,12 @@ class Checkpointer:
         """In the thread."""
         if damage:
             _log.error("{damage}; it is rewritten from memory, without its history. Check the disk", damage=damage)
-            rewrite(self._store, changes, snapshot.index, snapshot.term, self._machine.loose_tables)
-            _log.info("The checkpoint in {path} is repaired", path=self._store.path)
+            rewrite(self.store, changes, snapshot.index, snapshot.term, self._machine.loose_tables)
+            _log.info("The checkpoint in {path} is repaired", path=self.store.path)
             return
-        self._store.write(changes, snapshot.index, snapshot.term)
+        self.store.write(changes, snapshot.index, snapshot.term)
         try:
-            if self._may_compact and (freed_bytes := compact_if_sparse(self._store)):
+            if self._may_compact and (freed_bytes := compact_if_sparse(self.store)):
                 _log.info("The checkpoint is compacted: {freed_bytes} bytes are freed", freed_bytes=freed_bytes)
         except (CheckpointFailed, OSError) as error:
             self._may_compact = False
@@ -225,13 +230,13 @@ class Checkpointer:
         """In the thread. What is found stays with the store, and the next checkpoint repairs it."""
         self._may_compact = True
         try:
-            self._store.source().close()
+            self.store.source().close()
         except CheckpointFailed as error:
             _log.error("The periodic verification of the checkpoint failed: {error}", error=error)
 
     def _stored(self, snapshot: Snapshot) -> None:
         self.is_stuck = self.has_failed = False
-        self._on_stored(snapshot)
+        self._listener.checkpoint_stored(snapshot)
         if self._is_due and self._timer.active():
             self._timer.reset(0)  # so much was applied meanwhile, and maybe nothing will be soon
 
@@ -241,7 +246,7 @@ class Checkpointer:
         if failure.check(CheckpointFailed):
             _log.error("{error}; retrying", error=failure.getErrorMessage())
         else:
-            self._on_fatal(cast(BaseException, failure.value))
+            self._listener.checkpoint_crashed(cast(BaseException, failure.value))
 
     def _in_turn(self) -> None:
         self._schedule()

@@ -28,7 +28,7 @@ def test_member_that_lags_behind_the_log_gets_a_snapshot(quick_path: Path) -> No
     assert cell[3].journal.loads == 1
     cell.write(3, 2)
     cell.check()
-    assert cell[3].replica._store.index > 20
+    assert cell[3].replica._startup.store.index > 20
 
 
 def test_crash_right_after_a_snapshot_is_in_place_leaves_it(quick_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_crash_right_after_a_snapshot_is_in_place_leaves_it(quick_path: Path) ->
     cell.run_until(lambda: cell[3].started.called)
     cell[3].log_thread.held = True
     cell.run_until(lambda: cell[3].journal.loads == 1)  # the log does not begin behind it yet
-    index = cell[3].replica._store.index
+    index = cell[3].replica._startup.store.index
     cell[3].cut_power()
     cell[3].start()
     cell.run_until(lambda: cell[3].started.called)
@@ -76,7 +76,7 @@ def test_member_gets_on_from_a_snapshot_although_much_is_written_while_it_is_on_
     assert cell[3].journal.loads == 1
     cell.settle()
     cell.checkpoint(1)
-    stored = cell[1].replica._running.raft.log.stored
+    stored = cell[1].replica._running.node.raft.log.stored
     assert stored.last_index - stored.first_index < 100, "what was kept for member 3 is not forgotten"
 
 
@@ -98,7 +98,7 @@ def test_log_does_not_keep_all_for_a_member_whose_snapshot_does_not_get_on(
             cell.write(1, 10, size_bytes=1_000)
             cell.run(0.01)
             cell.checkpoint(1)
-    stored = cell[1].replica._running.raft.log.stored
+    stored = cell[1].replica._running.node.raft.log.stored
     assert stored.last_index - stored.first_index < 8 * 75
     assert [formatEvent(event) for event in events].count(
         "member 3 is too far behind the log and needs a snapshot"
@@ -116,7 +116,7 @@ def test_log_is_not_kept_for_long_for_a_member_that_is_connected_and_stores_noth
         for _ in range(12):
             cell.write(1, 10, size_bytes=10_000)
             cell.checkpoint(1)
-        return cell[1].replica._running.raft.log.oldest_index
+        return cell[1].replica._running.node.raft.log.oldest_index
 
     assert write_much() <= cell[3].replica.applied_index + 2
     cell.run(11)
@@ -140,7 +140,7 @@ def test_own_commands_that_came_with_a_snapshot_are_done(quick_path: Path) -> No
     written = cell.propose(3, 2)
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
     cell.network.cut(3)
-    own = cell[3].replica._proposals.own
+    own = cell[3].replica._running.proposals.own
     own.add(written)  # as if they had not been applied yet
     own.take()
     for _ in range(8):
@@ -225,7 +225,7 @@ def test_snapshot_that_is_of_no_use_is_not_taken(quick_path: Path) -> None:
     cell.write(1, 3)
     cell.settle()
     cell.checkpoint(1)
-    snapshot = cell[1].replica._running.raft.log.stored.snapshot
+    snapshot = cell[1].replica._running.node.raft.log.stored.snapshot
     assert not cell[2].replica._peer_events.wants_snapshot(InstallSnapshot(1, 2, 1, snapshot))
     cell[2].replica._peer_events.snapshot_arrived(InstallSnapshot(1, 2, 1, snapshot), "nowhere")
     cell.run(0.1)

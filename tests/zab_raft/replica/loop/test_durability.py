@@ -35,7 +35,7 @@ def restart(cell: Cell, *numbers: int) -> None:
 
 
 def log_entries(member: TestMember) -> list[bytes]:
-    log = member.replica._running.raft.log
+    log = member.replica._running.node.raft.log
     return [entry.data for entry in log.slice(log.first_index, log.last_index + 1, 1 << 60)]
 
 
@@ -123,7 +123,7 @@ def test_replaced_end_of_the_log_is_replaced_on_disk(quick_path: Path) -> None:
     cell.network.cut(1)
     replaced = cell.propose(1, 20)
     cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads)
-    cell[1].replica._proposals.own.applied(replaced)  # nobody waits for them any more
+    cell[1].replica._running.proposals.own.applied(replaced)  # nobody waits for them any more
     new = cell.write(2, 5)
     cell.network.heal()
     cell.settle()
@@ -205,9 +205,9 @@ def test_failed_write_ends_the_member_without_another_answer(quick_path: Path) -
     assert [record for sender, *_, record in cell.network.sent if sender == 2] == []
     assert not cell[2].replica.writable
     assert not cell[2].replica.propose([b"2 1 "])
-    index = cell[2].replica._store.index
+    index = cell[2].replica._startup.store.index
     cell[2].stop()
-    assert cell[2].replica._store.index == index  # what it is left with is not to be trusted
+    assert cell[2].replica._startup.store.index == index  # what it is left with is not to be trusted
 
 
 def test_restart_writes_the_tail_again_before_it_takes_part(quick_path: Path) -> None:
@@ -343,7 +343,7 @@ def test_crash_while_a_blank_member_enters_leaves_it_blank(quick_path: Path, mon
             cell.run(1)
     for each in cell.members.values():
         assert each.replica.directory.identity.blank
-        each.replica._store.close()
+        each.replica._startup.store.close()
         each.replica.directory.close()
     cell.network.ends.clear()
     cell.start()
@@ -418,7 +418,7 @@ def test_kept_tail_outlives_a_restart(quick_path: Path) -> None:
     for number in (1, 2):
         cell.checkpoint(number)
     restart(cell, 1, 2)
-    log = cell[1].replica._running.raft.log
+    log = cell[1].replica._running.node.raft.log
     assert log.stored.snapshot.index > log.first_index
     cell[3].start()
     cell.settle()
@@ -434,7 +434,7 @@ def test_kept_tail_does_not_grow_from_restart_to_restart(quick_path: Path) -> No
         cell.checkpoint(1)
         restart(cell, 1)
         cell.settle()
-    stored = cell[1].replica._running.raft.log.stored
+    stored = cell[1].replica._running.node.raft.log.stored
     assert sum(len(entry.data) for entry in stored.slice(stored.first_index, stored.last_index + 1)) < 130_000
     assert sum(path.stat().st_size for path in (cell[1].directory / "log").glob("*.log")) < 300_000
 
@@ -449,7 +449,7 @@ def test_log_behind_the_checkpoint_is_bounded_on_disk_and_in_memory(quick_path: 
     segments = list((cell[1].directory / "log").glob("*.log"))
     assert len(segments) <= 4
     assert sum(map(len, log_entries(cell[1]))) < 150_000
-    assert cell[1].replica._running.raft.log.first_index > 50
+    assert cell[1].replica._running.node.raft.log.first_index > 50
 
 
 def test_failed_checkpoint_is_tried_again(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -458,11 +458,11 @@ def test_failed_checkpoint_is_tried_again(quick_path: Path, monkeypatch: pytest.
     with monkeypatch.context() as patch:
         patch.setattr("znoded.zab_raft.storage.checkpoint.Checkpoint.write", _no_room)
         cell.checkpoint(1)
-        assert cell[1].replica._checkpointer.is_stuck
+        assert cell[1].replica._running.checkpointer.is_stuck
         with pytest.raises(CheckpointFailed):
             cell.result_of(cell[1].replica.backup(str(quick_path / "backup")))
     cell.checkpoint(1)
-    assert not cell[1].replica._checkpointer.is_stuck
+    assert not cell[1].replica._running.checkpointer.is_stuck
     restart(cell, 1)
     cell.check()
 
@@ -483,7 +483,7 @@ def test_member_that_waits_for_its_cell_has_nothing_to_back_up(
     quick_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cell = Cell(quick_path).start()
-    monkeypatch.setattr(cell[1].replica, "_node", None)
+    monkeypatch.setattr(cell[1].replica, "_running", None)
     with pytest.raises(CheckpointFailed, match="has not joined its cluster yet"):
         cell.result_of(cell[1].replica.backup(str(quick_path / "backup")))
 
@@ -514,7 +514,7 @@ def test_backup_of_a_member_that_must_not_go_on_fails(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.write(1, 3)
     failures: list[Failure] = []
-    cell[1].replica._life.fail(OSError("the disk is gone"))
+    cell[1].replica._driver.fail(OSError("the disk is gone"))
     cell[1].replica.backup(str(quick_path / "backup")).addErrback(failures.append)
     assert [failure.type for failure in failures] == [CheckpointFailed]
 
@@ -525,7 +525,7 @@ def test_entries_of_all_kinds_come_back(quick_path: Path) -> None:
     cell.write(2)
     cell.settle()
     restart(cell, 3)
-    log = cell[3].replica._running.raft.log
+    log = cell[3].replica._running.node.raft.log
     entries = log.slice(log.first_index, log.last_index + 1, 1 << 60)
     kinds = [(entry.term, entry.kind) for entry in entries]
     assert kinds == [

@@ -23,7 +23,7 @@ def with_uncommitted(path: Path, count: int, batch_delays: bool = True) -> Cell:
     cell.write(1)
     cell.settle()
     for each in cell.running:
-        each.replica._tick_timer.cancel()
+        each.replica._running._tick_timer.cancel()
     cell[2].log_thread.held = cell[3].log_thread.held = True
     propose(cell, 1, count)
     cell.network.sent.clear()
@@ -75,8 +75,8 @@ def test_machines_work_ahead_while_the_disk_has_a_crowds_writes(quick_path: Path
 
 def test_a_member_that_failed_works_ahead_no_more(quick_path: Path) -> None:
     member = with_uncommitted(quick_path, 0)[1]
-    member.replica._life.failed = True
-    member.replica._loop._work_ahead()
+    member.replica._driver.failed = True
+    member.replica._running._loop._applier.work_ahead()
     assert member.journal.worked_ahead == 0
 
 
@@ -153,12 +153,12 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
     assert replica.propose(writes_of(CROWD_COMMANDS))
     assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
     cell.run(MOMENT_S)
-    turn, turns = replica._turn, itertools.count()
+    turn, turns = replica._driver.turn, itertools.count()
 
     def counted_turn() -> None:
         assert next(turns) < 100, "it spins"
         turn()
 
-    monkeypatch.setattr(replica, "_turn", counted_turn)
+    monkeypatch.setattr(replica._driver, "turn", counted_turn)
     cell[2].log_thread.release()
     cell.run_until(lambda: not replica.outstanding, 2 * MOMENT_S)

@@ -18,7 +18,7 @@ def test_an_urgent_command_overtakes_writes_that_wait_and_a_full_tail(tmp_path: 
         member.log_thread.held = True
     writes = cell.propose(1, 4 + (GIVEN_BYTES_LIMIT >> 20), 1 << 20)
     cell.run(0.01)
-    leadership = leader._running.raft.leadership
+    leadership = leader._running.node.raft.leadership
     assert leadership is not None
     leadership._tail._most_bytes = 1
     assert leadership._tail.full

@@ -158,7 +158,7 @@ def test_directory_of_no_cluster_member_is_refused_and_nothing_is_created(quick_
     cell[1].start()
     with pytest.raises(DirectoryError, match="is locked by another process"):
         survivor(cell[1].directory)
-    cell[1].replica._store.close()
+    cell[1].replica._startup.store.close()
     cell[1].replica.directory.close()
     with pytest.raises(DirectoryError, match="has not joined a cluster yet"):
         survivor(cell[1].directory)

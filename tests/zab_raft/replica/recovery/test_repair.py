@@ -67,7 +67,7 @@ def test_member_under_repair_never_votes_for_less_than_it_acknowledged(cell: Cel
     cell[2].start().kill()
     flip_byte(cell[2].directory / "state" / "data.mdb", 16)  # once more, in the middle of the repair
     refusal(cell[2])
-    assert cell[2].start().replica._running.raft.vote == 1
+    assert cell[2].start().replica._running.node.raft.vote == 1
     cell[3].start()
     cell.run(5)
     assert not cell[3].replica.has_leader
@@ -138,7 +138,7 @@ def test_member_that_lost_its_tail_stays_out_after_the_next_election(cell: Cell)
 
 
 def test_diverged_member_takes_the_state_of_the_leader(cell: Cell) -> None:
-    cell[2].replica._life.fail(StateDiverged("its digest differs"))
+    cell[2].replica._driver.fail(StateDiverged("its digest differs"))
     cell[2].kill()
     assert not cell[2].start().journal.effects
     cell.write(1)
@@ -159,9 +159,9 @@ def test_leader_with_a_damaged_checkpoint_still_brings_up_its_only_follower(cell
 
 def test_scrub_finds_damage_while_memory_can_still_repair_it(cell: Cell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpointer, "SCRUB_INTERVAL_S", 0)
-    flip_stored_value(cell[2].replica._store, random.Random(0), b"effects")
+    flip_stored_value(cell[2].replica._startup.store, random.Random(0), b"effects")
     for _ in range(2):
-        cell[2].replica._checkpointer._in_turn()
+        cell[2].replica._running.checkpointer._in_turn()
         cell.run(0.01)
     cell[2].kill()
     assert not cell[2].start().errors

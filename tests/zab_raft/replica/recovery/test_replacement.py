@@ -67,7 +67,7 @@ def test_each_member_in_turn_comes_back_under_a_new_id(cell, loss):
         await_role(cell, number)
         assert (cell[number].directory / "replaced/first/state/data.mdb").exists() == (loss != "wiped")
     assert voters(cell, 2) == {4, 5, 6}
-    assert cell[2].replica._members.cell.bindings.keys() == {4, 5, 6}
+    assert cell[2].replica._running.members.cell.bindings.keys() == {4, 5, 6}
     cell.write(2)
     cell.check()
 
@@ -100,7 +100,7 @@ def test_a_member_is_replaced_below_feature_level_4_too(quick_path):
     cell = healing(quick_path, level=Level.BASE).start()
     cell.written = cell.write(1)
     for number in (1, 2):
-        cell[number].replica._peers.incarnations.admit(3, cell[3].replica.directory.identity.incarnation)
+        cell[number].replica._startup.peers.incarnations.admit(3, cell[3].replica.directory.identity.incarnation)
     wipe(cell[3])
     cell[3].start()
     await_role(cell, 3)
@@ -113,8 +113,8 @@ def test_a_voter_whose_directory_was_never_recorded_is_replaced_too(quick_path):
     wipe(cell[3])
     cell.level = Level.SAFETY
     for each in cell.running:
-        each.replica._peers.levels.supported = Level.SAFETY
-        each.replica._peers.levels.require(Level.SAFETY)
+        each.replica._startup.peers.levels.supported = Level.SAFETY
+        each.replica._startup.peers.levels.require(Level.SAFETY)
     cell[3].start()
     await_role(cell, 3)
     assert raft_id(cell, 3) == 4
@@ -125,7 +125,7 @@ def test_a_feature_level_that_a_rejoining_member_learns_leaves_its_old_files_alo
     exclude(cell[3])
     meta = (cell[3].directory / "meta").read_bytes()
     cell[3].start()
-    cell[3].replica._peers.levels.require(Level.SAFETY)
+    cell[3].replica._startup.peers.levels.require(Level.SAFETY)
     await_role(cell, 3)
     assert (cell[3].directory / "replaced/first/meta").read_bytes() == meta
 
@@ -153,7 +153,7 @@ def test_no_replacement_waits_in_the_log_of_a_leader_that_cannot_commit(cell):
     wipe(cell[3])
     cell[3].start()
     cell.run(LONG_S)
-    assert not cell[1].replica._running.has_unapplied_change
+    assert not cell[1].replica._running.node.has_unapplied_change
     cell[2].log_thread.release()
     await_role(cell, 3)
 
@@ -166,7 +166,7 @@ def test_a_second_process_with_the_same_number_evicts_nobody(cell, monkeypatch, 
         "nobody answers": lambda _raft_id: fail(ConnectionError()),
         "another process answers": lambda _raft_id: succeed(Identity(NO_CELL, 3, 0, b"o" * 16)),
     }
-    monkeypatch.setattr(cell[1].replica._peers, "identify", answers[obstacle])
+    monkeypatch.setattr(cell[1].replica._startup.peers, "identify", answers[obstacle])
     if obstacle != "the member is connected":
         cell[3].kill()
     for _ in range(5 * LONG_S):
@@ -300,7 +300,7 @@ def test_a_member_with_writes_that_the_cluster_lost_raises_the_alarm_and_keeps_t
 
 
 def test_an_entry_that_its_leader_has_not_committed_is_no_conflict_and_is_not_acknowledged(cell):
-    node = cell[2].replica._running
+    node = cell[2].replica._running.node
     index, term = node.committed_index, node.term + 1
     entry = Entry(index, term, EntryKind.TERM_START, b"")
     node.step(AppendRequest(3, 2, term, index - 1, node.term, (entry,), index - 1))

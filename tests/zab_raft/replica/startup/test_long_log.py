@@ -110,7 +110,7 @@ def cell(tmp_path, monkeypatch):
 
 
 def unread_of(member):
-    return member.replica._running.raft.log.stored.unread
+    return member.replica._running.node.raft.log.stored.unread
 
 
 def leave_uncommitted(cell):
@@ -118,7 +118,7 @@ def leave_uncommitted(cell):
     for number in 2, 3:
         cell[number].kill()
     commands = cell.propose(1, 50, 500)
-    cell.run_until(lambda: cell[1].replica._running.raft.log.stable_index > 50)
+    cell.run_until(lambda: cell[1].replica._running.node.raft.log.stable_index > 50)
     cell[1].kill()
     return commands
 
@@ -143,7 +143,7 @@ def test_unread_entries_are_replaced(cell, by_snapshot):
         cell.checkpoint(2)
     assert unread_of(cell[1].start())
     cell.check()
-    assert bool(cell[1].replica._running.raft.log.stored.snapshot.index) == by_snapshot
+    assert bool(cell[1].replica._running.node.raft.log.stored.snapshot.index) == by_snapshot
     cell[1].kill()
     cell[1].start()
     cell.check()
@@ -187,7 +187,7 @@ def test_a_cluster_starts_from_long_logs_with_a_membership_change_and_serves_a_m
         cell[number].kill()
     for number in 1, 2, 3:
         cell[number].start()
-    assert cell[1].replica._running.first_index > 200
+    assert cell[1].replica._running.node.first_index > 200
     cell.run_until(lambda: all(each.replica.applied_index > last_index for each in cell.running))
     assert all(each.journal.effects[: len(effects)] == effects for each in cell.running)
     assert all(len(each.replica.configuration.voters) == 2 for each in cell.running)

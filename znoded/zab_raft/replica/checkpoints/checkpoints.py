@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Generator
-from typing import Any
+from collections.abc import Generator
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, inlineCallbacks
 
@@ -13,16 +13,15 @@ from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Progress
 from znoded.zab_raft.errors import CheckpointFailed
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.leadership.health import DiskMonitor
-from znoded.zab_raft.replica.loop.log_writer import Retention
+from znoded.zab_raft.replica.loop.log_writer import LogWriter
+from znoded.zab_raft.replica.machine import StateMachine
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.checkpointer import Checkpointer, Increment
 from znoded.zab_raft.storage.directory import DataDirectory
-from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.seed import copy_checkpoint
 
 EVIDENCE_FOLDER = "diverged"
@@ -30,52 +29,54 @@ EVIDENCE_FOLDER = "diverged"
 FREE_SPACE_SHARE = 1 / 4
 
 
-class Checkpoints:
-    """`make_checkpointer(next_increment, on_stored)` makes the `checkpointer`, which decides when.
+class Arrival(NamedTuple):
+    """A snapshot that came from the leader, and the directory with its checkpoint."""
 
-    `is_arriving()`: a snapshot of the leader is about to replace the checkpoint.
-    """
+    snapshot: Snapshot
+    path: str
+
+
+class Checkpoints:
+    """The `CheckpointListener` of a replica."""
 
     def __init__(
         self,
+        *,
         node: Node,
-        life: Lifecycle,
+        driver: Driver,
+        checkpointer: Checkpointer,
         directory: DataDirectory,
-        store: Checkpoint,
-        make_checkpointer: Callable[[Callable[[], Increment | None], Callable[[Snapshot], None]], Checkpointer],
         members: MembershipTracker,
-        log_thread: LogThread,
-        retention: Retention,
-        disk: DiskMonitor,
+        log: LogWriter,
         events: EventLog,
         timings: Timings,
-        is_arriving: Callable[[], bool],
-        wake: Callable[[], None],
     ) -> None:
+        self.checkpointer = checkpointer
+        #: A snapshot of the leader that is about to replace the checkpoint.
+        self.arrival: Arrival | None = None
         self._node = node
-        self._life = life
+        self._driver = driver
         self._directory = directory
-        self._store = store
+        self._store = checkpointer.store
         self._members = members
-        self._log_thread = log_thread
-        self._retention = retention
-        self._disk = disk
+        self._log = log
         self._events = events
         self._timings = timings
-        self._is_arriving = is_arriving
-        self._wake = wake
         self._saving_bytes = 0
-        self.checkpointer = make_checkpointer(self._next_increment, self._checkpoint_stored)
+
+    def digest(self, machine: StateMachine) -> Deferred[int | None] | None:
+        """The digest of the machine's state at the time of the call; None if it cannot be computed now."""
+        return None if self.arrival or self._driver.closed else self.checkpointer.digest(*machine.digest_input())
 
     @inlineCallbacks
     def store_applied(self) -> Generator[Deferred[Any], Any, None]:
         """Fires when all that is applied now is in the checkpoint, for a backup. Fails with `CheckpointFailed`."""
         index = self._node.applied_index
         while self._store.index < index:
-            if self._is_arriving():
+            if self.arrival:
                 raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
             yield self.checkpointer.begin()
-            if self.checkpointer.is_stuck or not self._life.is_sound:
+            if self.checkpointer.is_stuck or not self._driver.is_sound:
                 raise CheckpointFailed("no backup was made: the checkpoint cannot be stored")
 
     @inlineCallbacks
@@ -86,34 +87,37 @@ class Checkpoints:
         where: str = yield self.checkpointer.in_thread(keep_evidence, self._directory, self._store)
         return where
 
-    def _next_increment(self) -> Increment | None:
-        snapshot = self._node.snapshot() if self._life.is_sound else None
+    def next_increment(self) -> Increment | None:
+        snapshot = self._node.snapshot() if self._driver.is_sound else None
         if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
             return None
         self._timings.checkpoint_began()
         self._saving_bytes = self._node.raft.log.stored.unsaved_bytes
         return Increment(snapshot, self._members.cell.changes())
 
-    def _checkpoint_stored(self, snapshot: Snapshot) -> None:
+    def checkpoint_crashed(self, error: BaseException) -> None:
+        self._driver.fail(error)
+
+    def checkpoint_stored(self, snapshot: Snapshot) -> None:
         self._timings.checkpoint_stored(snapshot.index)
         self._node.raft.log.stored.unsaved_bytes -= self._saving_bytes
         followers = self._followers()
         needed = {raft_id: progress.needed_index for raft_id, progress in followers.items()}
         advancing = min((each.needed_index for each in followers.values() if self._advances(each)), default=None)
-        keep_from = self._retention.keep_from(
+        keep_from = self._log.retention.keep_from(
             snapshot.index, min(needed.values(), default=snapshot.index + 1), advancing
         )
         for raft_id, index in needed.items():
             if index < keep_from:
                 self._events.fell_behind(raft_id)
-        self._life.guarded(self._node.compact, snapshot, keep_from)
+        self._driver.guarded(self._node.compact, snapshot, keep_from)
         # Also what could not be read, which the next start must not meet.
         readable_from = min(self._node.raft.log.stored.oldest_index, snapshot.index + 1)
-        self._log_thread.forget(max(keep_from, readable_from) - 1)
-        if advancing is not None and advancing <= snapshot.index and not self._life.failed:
+        self._log.thread.forget(max(keep_from, readable_from) - 1)
+        if advancing is not None and advancing <= snapshot.index and not self._driver.failed:
             checkpoint_file = os.path.join(self._store.path, DATA_FILE)
-            self.checkpointer.in_thread(self._retention.measure_room, self._directory.log_path, checkpoint_file)
-        self._wake()  # a member may have waited for it
+            self.checkpointer.in_thread(self._log.retention.measure_room, self._directory.log_path, checkpoint_file)
+        self._driver.wake()  # a member may have waited for it
 
     def _followers(self) -> dict[int, Progress]:
         """The members for which the log is kept, by raft id. None at a disk that is full.
@@ -121,7 +125,7 @@ class Checkpoints:
         One that is catching up does not lose it with its connection: a slow link may be a bad one too.
         """
         node = self._node
-        oldest_index = node.raft.log.oldest_index if self._disk.has_room else node.last_index + 1
+        oldest_index = node.raft.log.oldest_index if self._log.disk.has_room else node.last_index + 1
         return {
             raft_id: progress
             for raft_id, progress in node.progress.items()

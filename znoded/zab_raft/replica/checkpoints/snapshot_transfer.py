@@ -14,23 +14,24 @@ from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.errors import CheckpointFailed, LogDamaged
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.checkpoints.checkpoints import Arrival, Checkpoints
 from znoded.zab_raft.replica.checkpoints.spool import SpoolingSource
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.loop.log_writer import Arrival, WriteQueue
-from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
+from znoded.zab_raft.replica.loop.log_writer import LogWriter
+from znoded.zab_raft.replica.machine import StateMachine
 from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
-from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Restart
-from znoded.zab_raft.storage.log_thread import LogThread
 
 _log = Logger()
 
 
 class SyncCounts:
-    """As in ZooKeeper, a member is synced once for each term and each connection, even if it lacks nothing."""
+    """How this leader brought other members up to date, for the metrics.
+
+    As in ZooKeeper, a member is synced once for each term and each connection, even if it lacks nothing.
+    """
 
     def __init__(self) -> None:
         self.from_log = 0
@@ -61,42 +62,34 @@ class SyncCounts:
 
 
 class SnapshotTransfer:
-    """`wake()` asks for a turn of the `ReadyLoop` soon, and `turn()` takes one now."""
+    """Sends this member's checkpoint, and installs the leader's."""
 
     def __init__(
         self,
+        *,
         node: Node,
-        life: Lifecycle,
-        store: Checkpoint,
-        checkpointer: Checkpointer,
+        driver: Driver,
+        checkpoints: Checkpoints,
         machine: StateMachine,
-        planner: MembershipPlanner,
         members: MembershipTracker,
         peers: Peers,
-        log_thread: LogThread,
-        write_queue: WriteQueue,
+        log: LogWriter,
         events: EventLog,
         counts: SyncCounts,
-        wake: Callable[[], None],
-        turn: Callable[[], None],
     ) -> None:
-        self._node = node
-        self._life = life
-        self._store = store
-        self._checkpointer = checkpointer
-        self._machine = machine
-        self._planner = planner
-        self._members = members
-        self._peers = peers
-        self._log_thread = log_thread
-        self._write_queue = write_queue
-        self._events = events
         self.counts = counts
-        self._wake = wake
-        self._turn = turn
         #: The checkpoint was replaced by one that the machine does not have yet.
         self.is_replaced = False
-        self._arrival: Arrival | None = None
+        self._node = node
+        self._driver = driver
+        self._checkpoints = checkpoints
+        self._checkpointer = checkpoints.checkpointer
+        self._store = checkpoints.checkpointer.store
+        self._machine = machine
+        self._members = members
+        self._peers = peers
+        self._log = log
+        self._events = events
         self._verifying_for: set[int] = set()  # the members that wait for a snapshot to be verified
         self._sources: dict[int, SpoolingSource] = {}  # by member; a stream closes its source when it ends
 
@@ -117,14 +110,14 @@ class SnapshotTransfer:
                 member=self._members.number(message.to),
             )
             self.finished(message.to, False)
-            if self._store.damage and not self._checkpointer.is_stuck and not self._life.closed:
+            if self._store.damage and not self._checkpointer.is_stuck and not self._driver.closed:
                 self._checkpointer.begin()
             return
         finally:
             self._verifying_for.discard(message.to)
         node = self._node
         progress = node.progress.get(message.to)
-        if self._life.failed or progress is None or progress.mode is not Mode.SNAPSHOT:
+        if self._driver.failed or progress is None or progress.mode is not Mode.SNAPSHOT:
             source.close()
             return
         snapshot = Snapshot(source.index, source.term, cell.configuration)
@@ -151,47 +144,42 @@ class SnapshotTransfer:
 
     def progressed(self, raft_id: int) -> None:
         """The member took a part of the snapshot that is streamed to it."""
-        if not self._life.failed:
+        if not self._driver.failed:
             self._node.snapshot_progressed(raft_id)
 
     def finished(self, raft_id: int, delivered: bool) -> None:
         """The stream of a snapshot to the member ended."""
-        if not self._life.failed:
+        if not self._driver.failed:
             self._events.snapshot_finished(raft_id, delivered)
             self._node.snapshot_finished(raft_id, delivered)
-            self._wake()
+            self._driver.wake()
 
     # ---- receiving
-
-    @property
-    def is_arriving(self) -> bool:
-        """A snapshot waits for its turn, or is being put in place."""
-        return self._arrival is not None
 
     def wants(self, message: InstallSnapshot) -> bool:
         """Whether a state would be of use: not if it is old, or while another one is put in place."""
         node = self._node
-        if self._life.failed or self._arrival:
+        if self._driver.failed or self._checkpoints.arrival:
             return False
         if message.term >= node.term and message.snapshot.index > node.committed_index:
             return True
-        self._life.guarded(node.step, message)  # whose answer tells the leader what is here already
-        self._wake()
+        self._driver.guarded(node.step, message)  # whose answer tells the leader what is here already
+        self._driver.wake()
         return False
 
     def arrived(self, message: InstallSnapshot, path: str) -> None:
         """A state is there. The core decides if it takes the place of this member's."""
         if not self.wants(message):
             return
-        self._arrival = Arrival(message.snapshot, path)
-        self._life.guarded(self._node.step, message)
-        self._turn()
-        if not self._write_queue.holds_snapshot:
-            self._arrival = None
+        self._checkpoints.arrival = Arrival(message.snapshot, path)
+        self._driver.guarded(self._node.step, message)
+        self._driver.turn()
+        if not self._log.queue.holds_snapshot:
+            self._checkpoints.arrival = None
 
     def install(self, ready: Ready) -> None:
         """Put the snapshot's checkpoint in place, then begin the log anew behind it; a crash in between is no harm."""
-        arrival = self._arrival
+        arrival = self._checkpoints.arrival
         if arrival is None or arrival.snapshot != ready.snapshot:
             raise LogDamaged(f"the data of snapshot {ready.snapshot} is missing")
         self.is_replaced = True
@@ -204,22 +192,21 @@ class SnapshotTransfer:
         """A large state takes seconds to read: nothing is applied or stored meanwhile, but the leader is answered."""
         with self._store.reading() as stored:
             read_table = yield self._checkpointer.in_thread(self._machine.read_ahead, stored)
-            if self._life.failed:
+            if self._driver.failed:
                 return
             self._members.load(read_cell(read_table))
-            self._planner.bootstrap(self._members.cell.founding_roster)
             self._machine.load(read_table)
         self.is_replaced = False
-        self._log_thread.append(Restart.behind(ready))
+        self._log.thread.append(Restart.behind(ready))
 
     def _install_failed(self, failure: Failure) -> None:
-        self._life.fail(failure.value or RuntimeError("cannot install the snapshot"))
+        self._driver.fail(failure.value or RuntimeError("cannot install the snapshot"))
 
     def log_restarted(self) -> None:
         """The log begins after the snapshot, durably: another one may arrive."""
-        self._arrival = None
+        self._checkpoints.arrival = None
 
     def installed(self) -> None:
         """The core goes on from the snapshot: so do the writes that waited."""
         self._events.snapshot_installed(self._store.index)
-        self._write_queue.installed()
+        self._log.queue.installed()

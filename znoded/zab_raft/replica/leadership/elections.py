@@ -1,21 +1,20 @@
-"""Changes of the leader, around the core's own elections: noticing one, replacing a dead leader, handing over."""
+"""Changes of the leader, around the core's own elections: noticing one, and replacing a dead leader."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
 
-from znoded.feature_level import Level
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.leadership.upgrade import Upgrade
 from znoded.zab_raft.replica.loop.proposals import Proposals
-from znoded.zab_raft.replica.machine import LeaderListener
+from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.timings import Timings
 
@@ -24,12 +23,10 @@ FIRST_DELAY_S = 0.005
 #: How much later than the one before it each member stands: enough for an election among members that are near.
 RANK_DELAY_S = 0.05
 ROUNDS = 3
-#: A TELL frame that a member sends to the voters at each tick while its disk is full, hangs or takes no checkpoint.
-DISK_FAULT = b"D"
 
 
 class Candidacy:
-    """Calls `stand` when it is this member's turn, again for a few rounds, until `withdraw`."""
+    """Staggers the campaigns after a leader's end: calls `stand` in this member's turn, for a few rounds."""
 
     def __init__(self, reactor: Reactor, stand: Callable[[], None]) -> None:
         self._reactor = reactor
@@ -51,39 +48,42 @@ class Candidacy:
 
 
 class Elections:
-    """`wake()` asks for a turn of the `ReadyLoop` soon, and `turn()` takes one now."""
+    """Tells the other parts and the application when the leader changes, and begins this member's terms."""
 
     def __init__(
         self,
-        reactor: Reactor,
+        *,
         node: Node,
-        life: Lifecycle,
+        driver: Driver,
         members: MembershipTracker,
         proposals: Proposals,
         peers: Peers,
-        listener: LeaderListener,
+        application: Application,
         events: EventLog,
         timings: Timings,
-        random_below: Callable[[int], int],
-        wake: Callable[[], None],
-        turn: Callable[[], None],
     ) -> None:
+        self.upgrade = Upgrade(peers, application.machine, application.leader, proposals)
         self._node = node
-        self._life = life
+        self._driver = driver
         self._members = members
         self._proposals = proposals
         self._peers = peers
-        self._listener = listener
+        self._listener = application.leader
         self._events = events
         self._timings = timings
-        self._random_below = random_below
-        self._wake = wake
-        self._turn = turn
-        self._candidacy = Candidacy(reactor, self._stand)
+        self._candidacy = Candidacy(driver.reactor, self._stand)
         self._told_leader = (NOBODY, 0)
         self._seen: object = None
-        #: The members that have reported a `DISK_FAULT`, and for how many more ticks that holds.
-        self._disk_faults: dict[int, int] = {}
+
+    def term_started(self, node: Node, term: int) -> None:
+        """The first entry of a term is applied. If this member leads that term, it takes proposals from now on."""
+        if node.role is Role.LEADER:
+            self.upgrade.before_term(node)
+            if term == node.term:
+                self._members.began_leading()
+                self._proposals.add_first(self._listener.lead(term))
+        self._members.note_standing()
+        self._driver.wake()
 
     def look(self, node: Node) -> None:
         """Tell all who have to know, if the leader or the term has changed."""
@@ -101,7 +101,7 @@ class Elections:
             self._peers.end_snapshots()
         if node.leader != NOBODY:
             self._candidacy.withdraw()
-            self._wake()
+            self._driver.wake()
         self._listener.leader_changed(self._members.number(node.leader), node.term)
 
     def replace_leader(self, node: Node) -> None:
@@ -113,68 +113,24 @@ class Elections:
 
     def _stand(self) -> None:
         node = self._node
-        if not self._life.failed and node.leader == NOBODY and node.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
-            self._life.guarded(node.campaign)
-            self._turn()
+        if not self._driver.failed and node.leader == NOBODY and node.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
+            self._driver.guarded(node.campaign)
+            self._driver.turn()
+
+    def leader_reached(self) -> None:
+        """There is a new connection to the leader: what it was given before may be lost."""
+        self._proposals.own.give_again()
+        self._listener.leader_reached()
+        self._driver.wake()
 
     def leader_closed(self) -> None:
         """The leader closed its connection. Most often its process has ended: somebody else has to lead."""
         node = self._node
         self._events.leader_disconnected()
         self.replace_leader(node)
-        self._life.guarded(self.look, node)  # the same leader may be back within this turn, over a new connection
-        self._wake()
+        self._driver.guarded(self.look, node)  # the same leader may be back within this turn, over a new connection
+        self._driver.wake()
 
     def withdraw(self) -> None:
         """This member stops or has failed, and must not stand."""
         self._candidacy.withdraw()
-
-    # ---- handing over
-
-    def tick(self, has_disk_fault: bool) -> None:
-        """Every voter may lead next, and has to know then which of the others are no better off."""
-        self._disk_faults = {raft_id: ticks - 1 for raft_id, ticks in self._disk_faults.items() if ticks > 1}
-        if has_disk_fault:
-            for raft_id in sorted(self._node.configuration.voters - {self._node.id}):
-                if self._peers.level_of(raft_id) >= Level.HEALING:
-                    self._peers.send(raft_id, FrameKind.TELL, DISK_FAULT)
-
-    def disk_fault_reported(self, raft_id: int) -> None:
-        self._disk_faults[raft_id] = self._node.raft.options.election_ticks
-
-    def hand_over(self) -> None:
-        """This member has a fault: if it leads, let a voter lead that is better off. Without one, it stays."""
-        self._transfer_to_best([raft_id for raft_id in self._successors() if self._is_well(raft_id)])
-
-    def resign(self) -> None:
-        """This member stops, or was asked to: if it leads, let another voter lead, if possible one without a fault."""
-        successors = self._successors()
-        self._transfer_to_best([raft_id for raft_id in successors if self._is_well(raft_id)] or successors)
-
-    def _successors(self) -> list[int]:
-        node = self._node
-        voters = node.configuration.voters - {node.id}
-        return [raft_id for raft_id in node.progress if raft_id in voters and self._peers.connected(raft_id)]
-
-    def _is_well(self, raft_id: int) -> bool:
-        """It answers, keeps up with the quorum, and reports no fault."""
-        progress = self._node.progress[raft_id]
-        lags = progress.is_stalled and progress.match_index < self._node.committed_index
-        return not (progress.is_silent or lags or raft_id in self._disk_faults)
-
-    def _transfer_to_best(self, raft_ids: list[int]) -> None:
-        progress = self._node.progress
-        if raft_ids and not self.is_handing_over:
-            self.hand_over_to(max(raft_ids, key=lambda each: (progress[each].match_index, self._random_below(1 << 30))))
-
-    def hand_over_to(self, target: int | None) -> None:
-        """At the leader: let the voter with this raft id lead; nothing is done for any other id."""
-        node = self._node
-        if target != node.id and target in node.configuration.voters and not self._life.failed:
-            self._life.guarded(node.transfer_leader, target)
-            self._wake()
-
-    @property
-    def is_handing_over(self) -> bool:
-        leadership = self._node.raft.leadership
-        return leadership is not None and leadership.transferee != NOBODY

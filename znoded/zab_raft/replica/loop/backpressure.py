@@ -7,7 +7,6 @@ unless the quorum needs it: it lags, and slows nobody down.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from struct import Struct
 
 from znoded.feature_level import Level
@@ -15,6 +14,8 @@ from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.quorum import EVERYTHING, joint_committed
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.options import CellOptions
@@ -40,16 +41,17 @@ def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
 
 
 class Backpressure:
-    """`tell(report)` sends to all other members, where it comes to `reported`."""
+    """Exchanges write rates with the other members over the `bus`, and sets the pace of the `throttle`."""
 
     def __init__(
         self,
+        *,
         node: Node,
         options: CellOptions,
         throttle: Throttle,
         checkpointer: Checkpointer,
         peers: Peers,
-        tell: Callable[[bytes], None],
+        bus: PeerBus,
         events: EventLog,
     ) -> None:
         self._node = node
@@ -59,7 +61,7 @@ class Backpressure:
         self._throttle = throttle
         self._checkpointer = checkpointer
         self._peers = peers
-        self._tell = tell
+        self._bus = bus
         self._events = events
         self._ticks = 0
         self._own_rate = self._leader_rate = self._quorum_rate = UNLIMITED
@@ -67,6 +69,7 @@ class Backpressure:
         self._leader_ticks_left = 0
         self._reports: dict[int, tuple[int, int]] = {}  # by raft id: its rate, and the tick at which that lapses
         self._was_limited = self._was_refusing = self._has_told = False
+        bus.on(FrameKind.WRITE_RATE, self.reported)
 
     @property
     def is_limited(self) -> bool:
@@ -151,7 +154,9 @@ class Backpressure:
         """While there is something to say, and once more."""
         has_news = self._own_rate < UNLIMITED or bool(self._node.leading_term and self.is_limited)
         if has_news or self._has_told:
-            self._tell(_REPORT.pack(self._own_rate, self._quorum_rate, self._needed_from_index))
+            self._bus.send(
+                FrameKind.WRITE_RATE, _REPORT.pack(self._own_rate, self._quorum_rate, self._needed_from_index)
+            )
         self._has_told = has_news
 
     def _hasten_checkpoint(self) -> None:

@@ -6,11 +6,8 @@ forward writes are told at once. The others learn of it with the next entries, o
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 
 #: No notice waits longer.
 PERIOD_S = 0.002
@@ -19,13 +16,12 @@ WAITING_S = 0.1
 
 
 class CommitNotices:
-    """`turn()` takes a turn of the `ReadyLoop`. Unless `delays` are on, every notice is sent at once."""
+    """Unless `delays` are on, every notice is sent at once."""
 
-    def __init__(self, reactor: Reactor, node: Node, life: Lifecycle, turn: Callable[[], None], delays: bool) -> None:
-        self._reactor = reactor
+    def __init__(self, node: Node, driver: Driver, delays: bool) -> None:
+        self._reactor = driver.reactor
         self._node = node
-        self._life = life
-        self._turn = turn
+        self._driver = driver
         self._delays = delays
         self._forwarded_s: dict[int, float] = {}
         self._delayed: set[int] = set()
@@ -53,12 +49,12 @@ class CommitNotices:
             self._reactor.callLater(PERIOD_S, self._end_period)
 
     def _end_period(self) -> None:
-        if self._life.failed:
+        if self._driver.failed:
             return
         self._delay(set())
-        self._turn()
+        self._driver.turn()
         self._is_in_period = False
-        if self._has_committed and not self._life.failed:
+        if self._has_committed and not self._driver.failed:
             self._begin_period()
 
     def _delay(self, members: set[int]) -> None:

@@ -1,19 +1,16 @@
-"""Serving followers from the log on disk: the core says who needs entries that left memory, and a thread reads them."""
+"""Reads log entries that are not in memory, in a thread: for followers that lag, and to apply them after a start."""
 
 from __future__ import annotations
-
-from collections.abc import Callable
 
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.leadership import Leadership
 from znoded.zab_raft.core.messages import Entry
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import LogDamaged
-from znoded.zab_raft.replica.driver import Lifecycle
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.storage.log_reader import LogReader
 
@@ -22,71 +19,47 @@ APPENDS_PER_READ = 6
 Appends = list[list[Entry]]
 
 
-class Replay:
-    """One read at a time. `wake()` asks for a turn of the `ReadyLoop` soon."""
+class LogReads:
+    """One read at a time for each follower, and one for this member.
 
-    def __init__(
-        self, reactor: Reactor, node: Node, life: Lifecycle, log_path: str, pool: ThreadPool, wake: Callable[[], None]
-    ) -> None:
-        self._reactor = reactor
+    The pool is not the checkpoint's: that one may verify for minutes, or hang with its disk.
+    """
+
+    def __init__(self, node: Node, driver: Driver, log_path: str, pool: ThreadPool, events: EventLog) -> None:
+        self.pool = pool
+        self._reactor = driver.reactor
         self._node = node
-        self._life = life
+        self._driver = driver
         self._log_path = log_path
-        self._pool = pool
-        self._wake = wake
-        self._reader: LogReader | None = None
-        self._is_reading = False
+        self._events = events
+        self._readers: dict[int, LogReader] = {}
+        self._reading: set[int] = set()
+        self._replay_reader: LogReader | None = None
+        self._is_replaying = False
 
-    def read_wanted(self) -> None:
-        """Begin the next read, if the core waits for one."""
+    def read_unapplied(self) -> None:
+        """Begin the next read of entries that the start left on disk, if the core waits for one."""
         log = self._node.raft.log
-        if self._is_reading or self._life.failed or not (wanted := log.wanted_from_disk):
+        if self._is_replaying or self._driver.failed or not (wanted := log.wanted_from_disk):
             return
-        self._is_reading = True
-        reader = self._reader or LogReader(self._log_path, wanted.start)
+        self._is_replaying = True
+        reader = self._replay_reader or LogReader(self._log_path, wanted.start)
         arguments = wanted.stop, self._node.raft.options.message_bytes, log.stored.term_runs
-        reading = deferToThreadPool(self._reactor, self._pool, reader.read, *arguments)
-        reading.addBoth(self._was_read, reader)
+        reading = deferToThreadPool(self._reactor, self.pool, reader.read, *arguments)
+        reading.addBoth(self._unapplied_read, reader)
 
-    def _was_read(self, result: list[Entry] | Failure, reader: LogReader) -> None:
+    def _unapplied_read(self, result: list[Entry] | Failure, reader: LogReader) -> None:
         log = self._node.raft.log
-        self._is_reading, self._reader = False, None
+        self._is_replaying, self._replay_reader = False, None
         if not log.wanted_from_disk:
             return  # a snapshot takes the place of the log
         if not isinstance(result, Failure):
             log.stored.unread.entries += result
             if reader.next_index < log.stored.unread.end_index:
-                self._reader = reader
+                self._replay_reader = reader
         else:
-            self._life.fail(result.value or RuntimeError("cannot read the log"))
-        self._wake()
-
-
-class LogCatchUp:
-    """One read at a time for each follower. `wake()` asks for a turn of the `ReadyLoop` soon.
-
-    The pool is not the checkpoint's: that one may verify for minutes, or hang with its disk.
-    """
-
-    def __init__(
-        self,
-        reactor: Reactor,
-        node: Node,
-        life: Lifecycle,
-        log_path: str,
-        pool: ThreadPool,
-        events: EventLog,
-        wake: Callable[[], None],
-    ) -> None:
-        self._reactor = reactor
-        self._node = node
-        self._life = life
-        self._log_path = log_path
-        self._pool = pool
-        self._events = events
-        self._wake = wake
-        self._readers: dict[int, LogReader] = {}
-        self._reading: set[int] = set()
+            self._driver.fail(result.value or RuntimeError("cannot read the log"))
+        self._driver.wake()
 
     def tick(self) -> None:
         """Drop the readers that are of no more use; each holds a record."""
@@ -97,7 +70,7 @@ class LogCatchUp:
             if raft_id in following and following[raft_id].next_index < self._node.first_index
         }
 
-    def read_wanted(self, leadership: Leadership) -> None:
+    def read_for_followers(self, leadership: Leadership) -> None:
         """Begin the reads that the core has asked for."""
         wanted, leadership.entries_wanted = leadership.entries_wanted, set()
         stored = self._node.raft.log.stored
@@ -113,7 +86,7 @@ class LogCatchUp:
             room = (options.window_bytes - progress.window.bytes) // options.message_bytes
             count = max(1, min(APPENDS_PER_READ, room))
             arguments = reader, count, stored.first_index, options.message_bytes, stored.term_runs
-            reading = deferToThreadPool(self._reactor, self._pool, _read_appends, *arguments)
+            reading = deferToThreadPool(self._reactor, self.pool, _read_appends, *arguments)
             reading.addBoth(self._was_read, leadership, raft_id, reader)
 
     def _was_read(self, result: Appends | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
@@ -122,20 +95,20 @@ class LogCatchUp:
         A member that cannot read an entry which it has yet to apply stops, and its next start repairs the log.
         """
         self._reading.discard(raft_id)
-        if self._life.failed or leadership is not self._node.raft.leadership:
+        if self._driver.failed or leadership is not self._node.raft.leadership:
             self._readers.pop(raft_id, None)
             return
         if not isinstance(result, Failure):
             for entries in result:
-                self._life.guarded(leadership.entries_read, raft_id, entries)
+                self._driver.guarded(leadership.entries_read, raft_id, entries)
         elif isinstance(result.value, LogDamaged | OSError) and reader.next_index <= self._node.applied_index:
             self._readers.pop(raft_id, None)
             if reader.next_index >= self._node.raft.log.oldest_index:  # else a checkpoint has removed it meanwhile
                 self._events.log_unreadable(raft_id, str(result.value))
-                self._life.guarded(leadership.entries_unreadable, reader.next_index)
+                self._driver.guarded(leadership.entries_unreadable, reader.next_index)
         else:
-            self._life.fail(result.value or RuntimeError("cannot read the log"))
-        self._wake()
+            self._driver.fail(result.value or RuntimeError("cannot read the log"))
+        self._driver.wake()
 
 
 def _read_appends(

@@ -1,4 +1,4 @@
-"""What the core wants stored, on its way to the log thread: in order, joined where the disk is slower."""
+"""The log as a running replica writes it: the queue to the log thread, the sync note, and how much is retained."""
 
 from __future__ import annotations
 
@@ -6,11 +6,15 @@ import os
 import shutil
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Protocol
 
-from znoded.zab_raft.core.messages import Snapshot
 from znoded.zab_raft.core.node import Ready
+from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.leadership.health import DiskMonitor
+from znoded.zab_raft.replica.loop.note_schedule import NoteSchedule
+from znoded.zab_raft.replica.startup.state import Recovered
 from znoded.zab_raft.storage.log import Batch, Readies
+from znoded.zab_raft.storage.log_thread import LogThread
 
 #: So many times as much is kept for a member that is connected.
 CATCHING_UP_FACTOR = 8
@@ -23,8 +27,37 @@ STEPS = 1024
 WRITES_UNDER_WAY = 2
 
 
+class LogListener(Protocol):
+    """What the log reports, in the reactor's thread."""
+
+    def written(self, batch: Batch) -> None:
+        """A write is durable."""
+
+    def install(self, ready: Ready) -> None:
+        """It is the turn of this Ready's snapshot: no write is under way."""
+
+    def room_changed(self, has_room: bool) -> None:
+        """The disk is full, or has room again."""
+
+
+class LogWriter:
+    """The log thread and the parts that feed and watch it."""
+
+    def __init__(
+        self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
+    ) -> None:
+        log, options = recovered.log, recovered.options
+        self.thread = make_thread(log, driver.reactor, listener.written, listener.room_changed, driver.fail)
+        self.queue = WriteQueue(self.thread.append, listener.install)
+        self.notes = NoteSchedule(log, self.thread.note)
+        self.disk = DiskMonitor(options.core.election_ticks)
+        self.retention = Retention(options.tail_bytes)
+        for write in recovered.writes:
+            self.retention.written(*write)
+
+
 class Retention:
-    """Knows how large the log's writes were, and from where on they fit into `limit_bytes`."""
+    """How much of the log is kept before the checkpoint, so that a member that lags needs no snapshot, or one."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes = limit_bytes
@@ -66,16 +99,10 @@ class Retention:
         return min(self._first_kept, checkpoint_index + 1)
 
 
-class Arrival(NamedTuple):
-    """A snapshot that came from the leader, and the directory with its checkpoint."""
-
-    snapshot: Snapshot
-    path: str
-
-
 class WriteQueue:
-    """`append(batch)` gives a record to the log thread; `install(ready)` begins to put a snapshot in place.
+    """Readies on their way to the log thread: in order, and joined where the disk is slower.
 
+    `append(batch)` gives a record to the log thread; `install(ready)` begins to put a snapshot in place.
     A snapshot is put in place alone: it waits for what is under way, and what comes later waits until `installed`.
     """
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import cast
 
 from znoded.zab_raft.core.conf_change import changed
@@ -11,50 +11,86 @@ from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.membership.changes import demotion, keeps_quorum
+from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
+from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.loop.coalescing import DelayTimer
+from znoded.zab_raft.replica.loop.commit_notices import CommitNotices
+from znoded.zab_raft.replica.loop.group_commit import GroupCommit
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
-from znoded.zab_raft.replica.machine import LeaderListener, MembershipPlanner, Plan, Refusal
-from znoded.zab_raft.replica.removal_notice import Removal
+from znoded.zab_raft.replica.loop.throttle import Throttle
+from znoded.zab_raft.replica.machine import Application, Plan, Refusal
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
+from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.removal_notice import Removal, RemovalNotice
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
 BATCH_BYTES_LIMIT = 1 << 20
 #: From so many on, a sole voter with an idle disk halves a batch: one half is applied while the other becomes durable.
 HALVED_COMMANDS = 16
 
-Send = Callable[[int, FrameKind, FrameRecord], bool]
-
 
 class Proposals:
-    """`own` is what was proposed here; what waits for the core is only there while this member leads.
-
-    `synced()` tells the members that are connected and up to date, as far as this leader knows.
-    """
+    """A proposal passes the `throttle`, stays in `own` until it is applied, and is `waiting` at the leader."""
 
     def __init__(
-        self, leader: LeaderListener, planner: MembershipPlanner, synced: Callable[[], frozenset[int]]
+        self,
+        *,
+        node: Node,
+        driver: Driver,
+        members: MembershipTracker,
+        peers: Peers,
+        application: Application,
+        options: CellOptions,
+        batch_delay: DelayTimer,
     ) -> None:
-        self.own = OwnProposals(planner.original, leader.stamp_bytes)
-        #: How many clients the last batch came from that this member gave to the core.
-        self.batch_clients = 0
+        self.own = OwnProposals(application.membership.original, application.leader.stamp_bytes)
+        limits = options.storage.backlog_limit_bytes, options.waiting_bytes
+        self.throttle = Throttle(self.own, application.flow_of, application.weight_of, *limits)
+        self.notices = CommitNotices(node, driver, options.batch_delays)
         #: For the core, in order.
         self.waiting: list[Proposal] = []
-        #: Was proposed just now; whoever acts on that resets it.
-        self.removal: Removal | None = None
-        self._leader = leader
-        self._planner = planner
-        self._synced = synced
-        self._leads_in_term = -1
+        self._node = node
+        self._driver = driver
+        self._members = members
+        self._peers = peers
+        self._leader = application.leader
+        self._planner = application.membership
+        self._group_commit = GroupCommit(driver.reactor, node, driver.wake, options.batch_delays, batch_delay)
+        self._removal_notice = RemovalNotice(node, driver, peers.connected)
+        self._batch_clients = 0  # how many clients the last batch came from
         self._change_waits = False
 
-    def leads(self, node: Node) -> bool:
-        """This member leads, and everything of earlier terms is applied here."""
-        return node.leading_term == self._leads_in_term
+    @property
+    def count(self) -> int:
+        """How many of the proposals made here are not applied yet."""
+        return len(self.own) + self.throttle.count
 
-    def term_started(self, node: Node, term: int) -> None:
-        """The first entry of a leader was applied. If it is this one, it takes proposals from now on."""
-        if node.role is Role.LEADER and term == node.term:
-            self._leads_in_term = term
-            self.add_first(self._leader.lead(term))
+    @property
+    def size_bytes(self) -> int:
+        return self.own.size_bytes + self.throttle.size_bytes
+
+    def add(self, commands: list[bytes]) -> None:
+        self.throttle.add(commands)
+        self._driver.wake()
+
+    def add_change(self, command: bytes) -> None:
+        self.throttle.add_change(ChangeRequest(command))
+        self._driver.wake()
+
+    def turn(self, node: Node) -> None:
+        """Give the leader what was proposed here; at the leader, propose the next batch if it is due."""
+        if self.own.to_give:
+            self._hand_over(node)
+        waiting = len(self.waiting)
+        if self._group_commit.is_over(waiting, self._batch_clients) or (waiting and self.may_go_on(node)):
+            self._propose(node)
+
+    def applied(self, commands: list[bytes]) -> None:
+        """These were applied, wherever they were proposed. That may make room for writes in the throttle."""
+        self.own.applied(commands)
+        if self.throttle.count and self.throttle.release():
+            self._driver.wake()
 
     def add_first(self, commands: list[bytes]) -> None:
         """Propose these before all that waits. They belong to this leadership, and no later leader gets them."""
@@ -69,29 +105,35 @@ class Proposals:
 
     def may_go_on(self, node: Node) -> bool:
         """A change waited for what was before it, and need not wait any more."""
-        return self._change_waits and self.leads(node) and node.applied_index == node.last_index
+        return self._change_waits and self._members.leads and node.applied_index == node.last_index
 
-    def take_forwarded(self, node: Node, term: int, proposals: Iterable[Proposal]) -> None:
-        """Only what is meant for this leadership: the member gives all of it to the next leader again, in order."""
-        if node.role is Role.LEADER and term == node.term:
+    def forwarded(self, node: Node, raft_id: int, record: Forward | Change) -> None:
+        """Take only what is meant for this leadership: the member gives it all to the next leader again, in order."""
+        proposals: Iterable[Proposal]
+        if isinstance(record, Forward):
+            self.notices.forwarded(raft_id)
+            proposals = self._leader.stamped(record.commands)
+        else:
+            proposals = map(ChangeRequest, self._leader.stamped([record.command]))
+        if node.role is Role.LEADER and record.term == node.term:
             self.waiting.extend(proposals)
 
-    def hand_over(self, node: Node, send: Send) -> None:
+    def _hand_over(self, node: Node) -> None:
         """Give the leader what was proposed here; this member itself, once it takes proposals.
 
         What does not go through is given again when there is a connection.
         """
-        if self.leads(node):
+        if self._members.leads:
             self.waiting.extend(self.own.take())
         elif node.role is not Role.LEADER and node.leader != NOBODY:
             for kind, record in _frames(node.term, self.own.take()):
-                if not send(node.leader, kind, record):
+                if not self._peers.send(node.leader, kind, record):
                     return
 
-    def propose(self, node: Node) -> None:
+    def _propose(self, node: Node) -> None:
         """Propose in order; what the core does not take now, it may take the next time."""
         try:
-            while self.waiting and self.leads(node):
+            while self.waiting and self._members.leads:
                 first = self.waiting[0]
                 if isinstance(first, ChangeRequest):
                     self._change_waits = node.applied_index < node.last_index
@@ -106,27 +148,28 @@ class Proposals:
         except Refused:
             return
 
-    def propose_ahead_of_reads(self, node: Node, commands: list[bytes]) -> bool:
+    def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
         """Propose own ones now, ahead of all that waits, and before any read is confirmed that is asked from here on.
 
         However many client writes are outstanding, they do not hold these back. False, and none of them proposed, if
         this member does not lead or is handing over.
         """
-        if not self.leads(node):
+        if not self._members.leads:
             return False
         try:
-            first_index = node.propose(commands, is_urgent=True)
+            first_index = self._node.propose(commands, is_urgent=True)
         except Refused:
             return False
-        node.read_behind(first_index + len(commands) - 1)
+        self._node.read_behind(first_index + len(commands) - 1)
         self.own.add_ahead(commands)
+        self._driver.wake()
         return True
 
     def _propose_commands(self, node: Node, first: list[Proposal]) -> None:
         commands = _first_commands(first)
         node.propose(commands)
         if len(node.progress) > 1:  # a sole voter waits for no clients
-            self.batch_clients = self._leader.count_clients(commands)
+            self._batch_clients = self._leader.count_clients(commands)
         del self.waiting[: len(commands)]
 
     def _propose_change(self, node: Node, command: bytes) -> None:
@@ -144,7 +187,7 @@ class Proposals:
         try:
             after = changed(node.configuration, plan.change)
             before = plan.roster if plan.has_moved else self._planner.roster
-            if not keeps_quorum(after, self._synced(), before, plan.roster):
+            if not keeps_quorum(after, self._members.synced(), before, plan.roster):
                 return Refusal.NO_QUORUM
             if first := demotion(node.configuration, after):
                 node.propose_change(first)
@@ -158,7 +201,7 @@ class Proposals:
             raise
         del self.waiting[0]
         if removed := node.configuration.members - after.members:
-            self.removal = Removal(node.term, index, removed)
+            self._removal_notice.proposed(Removal(node.term, index, removed))
         return None
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.node import Node
@@ -13,7 +11,7 @@ from znoded.zab_raft.membership.standing import StandingRecorder
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.replica.machine import MembershipCommand
+from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.bindings import Binder
 from znoded.zab_raft.replica.members.cluster_state import Addresses, CellState
 from znoded.zab_raft.replica.members.replacement import Replacer
@@ -22,7 +20,7 @@ from znoded.zab_raft.storage.directory import DataDirectory
 
 
 class MembershipTracker:
-    """`cell` is the cluster's metadata as of the last applied entry. `leads()`: this member takes proposals."""
+    """`cell` is the cluster's metadata as of the last applied entry."""
 
     def __init__(
         self,
@@ -31,22 +29,34 @@ class MembershipTracker:
         peers: Peers,
         directory: DataDirectory,
         options: CellOptions,
-        roster: Callable[[], Membership],
-        leads: Callable[[], bool],
-        membership_command: MembershipCommand | None,
+        application: Application,
     ) -> None:
         self._node = node
         self._peers = peers
         self._directory = directory
         self._options = options
-        self._roster = roster
-        self._leads = leads
+        self._planner = application.membership
+        self._leads_in_term = -1
         self.cell = cell
-        self._replacer = Replacer(node, peers, options.core.election_ticks, membership_command)
+        self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
         self._binder = Binder(peers, self._replacer)
         self._standing = StandingRecorder(directory)
         self._file_reports: dict[int, bytes] = {}
         self._moved_in_term = 0  # in which a change gave this member another peer address
+
+    @property
+    def roster(self) -> Membership:
+        """As of the last applied entry; empty if standalone, even where the state came from a cluster."""
+        return self._options.roster if self._options.standalone else self._planner.roster
+
+    @property
+    def leads(self) -> bool:
+        """This member leads, and everything of earlier terms is applied here: it takes proposals."""
+        return self._node.leading_term == self._leads_in_term
+
+    def began_leading(self) -> None:
+        """The first entry of this leader's term is applied."""
+        self._leads_in_term = self._node.term
 
     @property
     def addresses(self) -> Addresses:
@@ -54,7 +64,7 @@ class MembershipTracker:
         members = self.cell.configuration.members
         if not members:
             return self.cell.addresses  # this one joins, and has no snapshot yet
-        return {raft_id: address for raft_id, address in self._roster().addresses.items() if raft_id in members}
+        return {raft_id: address for raft_id, address in self.roster.addresses.items() if raft_id in members}
 
     def number(self, raft_id: int) -> int:
         number, _address = self.addresses.get(raft_id, (0, ""))
@@ -73,7 +83,7 @@ class MembershipTracker:
         """What this member knows of all, for the operator: at the leader, also how far each one is."""
         node = self._node
         return statuses(
-            self._roster(),
+            self.roster,
             self.cell.configuration,
             node.progress,
             node.committed_index,
@@ -92,6 +102,7 @@ class MembershipTracker:
     def load(self, cell: CellState) -> None:
         """A snapshot takes the place of the state."""
         self.cell = cell
+        self._planner.bootstrap(cell.founding_roster)
 
     def changed(self) -> None:
         """The core has another configuration: the peers follow it."""
@@ -114,17 +125,17 @@ class MembershipTracker:
 
     def note_standing(self) -> None:
         """Store what the next start must know of this member's place in the cluster."""
-        self._standing.note(self._node, self._leads())
+        self._standing.note(self._node, self.leads)
 
     # ---- joining
 
     def admit(self, node: Node) -> None:
         """Bind members to their data directories, replace those that lost them, and promote those that caught up."""
-        if not self._leads() or self._options.standalone:
+        if not self.leads or self._options.standalone:
             return
         up_to_date = self.synced()
-        self._replacer.tick(self._roster(), up_to_date)
-        change = self._binder.due(node, self.cell) or promotion(self._roster(), self.cell.configuration, up_to_date)
+        self._replacer.tick(self.roster, up_to_date)
+        change = self._binder.due(node, self.cell) or promotion(self.roster, self.cell.configuration, up_to_date)
         if change:
             try:
                 node.propose_change(change)
@@ -133,10 +144,10 @@ class MembershipTracker:
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
         """What a blank member is told; None if its number is none of the cell, as far as is known here."""
-        if not self._roster().members:
+        if not self.roster.members:
             number = self._directory.meta.member
             return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
-        raft_id = self._roster().raft_id(other.number)
+        raft_id = self.roster.raft_id(other.number)
         if raft_id is None:
             return None
         if why := self._binder.why_not(self._node, self.cell, other, raft_id, seed):
@@ -167,7 +178,7 @@ class MembershipTracker:
 
     def file_reports(self) -> dict[int, bytes]:
         """What the connected members said last with `report_file`, by member number."""
-        members = self._roster().members
+        members = self.roster.members
         return {
             members[raft_id].number: report
             for raft_id, report in self._file_reports.items()

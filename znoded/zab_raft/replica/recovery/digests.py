@@ -17,11 +17,10 @@ serving at once but keeps voting, and gives up its state only on the leader's `V
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -29,8 +28,12 @@ from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY, Entry
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import StateDiverged
-from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, FrameRecord, Verdict
-from znoded.zab_raft.replica.machine import DigestListener, StateMachine
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import Digest, DigestRequest, FrameKind, Verdict
+from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
+from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 
 _log = Logger()
@@ -91,30 +94,19 @@ class Digests:
     def __init__(
         self,
         status: DigestStatus,
-        machine: StateMachine,
-        listener: DigestListener,
-        election_ticks: int,
-        send: Callable[[int, FrameKind, FrameRecord], bool],
-        compute: Callable[[], Deferred[int | None] | None],
-        verify: Callable[[], Deferred[bool]],
-        keep_evidence: Callable[[], Deferred[str]],
-        number_of: Callable[[int], int],
-        on_fatal: Callable[[BaseException], None],
+        application: Application,
+        driver: Driver,
+        peers: Peers,
+        members: MembershipTracker,
+        checkpoints: Checkpoints,
     ) -> None:
-        """`compute()` gives the digest of the state at the time of the call, or None if it cannot now.
-
-        `verify()` is `Checkpointer.verify`. `keep_evidence()` copies the state and says where to.
-        """
         self._status = status
-        self._machine = machine
-        self._listener = listener
-        self._election_ticks = election_ticks
-        self._send = send
-        self._compute = compute
-        self._verify = verify
-        self._keep_evidence = keep_evidence
-        self._number_of = number_of
-        self._on_fatal = on_fatal
+        self._machine = application.machine
+        self._listener = application.digests
+        self._driver = driver
+        self._peers = peers
+        self._members = members
+        self._checkpoints = checkpoints
         self._ticks = 0
         self._due_index = 0
         self._is_computing = False
@@ -139,7 +131,7 @@ class Digests:
             self._judge(node, self._status.index)
         if leads:
             self._ticks += 1
-            if self._ticks >= INTERVAL_ELECTIONS * self._election_ticks:
+            if self._ticks >= INTERVAL_ELECTIONS * node.raft.options.election_ticks:
                 self._ask(node)
 
     # ---- computing
@@ -155,11 +147,13 @@ class Digests:
         differences = self._status.mismatches + self._listener.diverged_proxies
         if len(node.configuration.voters) == 1 and self._differences_verified != differences:
             self._differences_verified = differences
-            self._verify().addErrback(self._failed)  # ahead of this round's digest, in the same thread
+            self._checkpoints.checkpointer.verify().addErrback(
+                self._failed
+            )  # ahead of this round's digest, in the same thread
         self._asked = (node.term, node.last_index)
         request = DigestRequest(node.last_index)
         for raft_id in _others(node):
-            self._send(raft_id, FrameKind.DIGEST_REQUEST, request)
+            self._peers.send(raft_id, FrameKind.DIGEST_REQUEST, request)
         self.received(node, node.id, request)
 
     def received(self, node: Node, raft_id: int, record: Digest | DigestRequest | Verdict) -> None:
@@ -183,13 +177,13 @@ class Digests:
         index = self._due_index
         if index and index == node.applied_index and not self._is_computing:
             self._due_index = 0
-            if computing := self._compute():
+            if computing := self._checkpoints.digest(self._machine):
                 self._is_computing = True
                 self._listener.digest_begun(index)
                 computing.addCallback(self._computed, node, index).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
-        self._on_fatal(cast(BaseException, failure.value))
+        self._driver.fail(cast(BaseException, failure.value))
 
     def _computed(self, value: int | None, node: Node, index: int) -> None:
         self._is_computing = False
@@ -197,7 +191,7 @@ class Digests:
             self._status.index, self._status.value = digest = Digest(index, value)
             self._settled = None
             for raft_id in _others(node):
-                self._send(raft_id, FrameKind.DIGEST, digest)
+                self._peers.send(raft_id, FrameKind.DIGEST, digest)
             self._add(node, node.id, digest)
 
     # ---- comparing
@@ -231,7 +225,7 @@ class Digests:
                 "{value:016x}; a member that differs from the majority, or without one from the leader, stops serving",
                 index=index,
                 own=own,
-                member=self._number_of(raft_id),
+                member=self._members.number(raft_id),
                 value=value,
             )
 
@@ -244,7 +238,7 @@ class Digests:
         presumed = known.values.get(node.leader) if right is None else right
         if presumed is None:
             return
-        if right is not None or known.mismatch_ticks >= MAJORITY_TIMEOUT_ELECTIONS * self._election_ticks:
+        if right is not None or known.mismatch_ticks >= MAJORITY_TIMEOUT_ELECTIONS * node.raft.options.election_ticks:
             self._report(node, index, known, presumed)
         if index != self._status.index or (right is None and node.leader == node.id):
             return
@@ -265,7 +259,7 @@ class Digests:
         for raft_id, value in sorted(known.values.items()):
             if value != right and raft_id in node.configuration.members - known.reported:
                 known.reported.add(raft_id)
-                self._listener.member_diverged(self._number_of(raft_id), index)
+                self._listener.member_diverged(self._members.number(raft_id), index)
 
     def _give_up(self, finding: str) -> None:
         """Keep the evidence; a later tick fails if the finding still stands, since the leader may change meanwhile."""
@@ -275,7 +269,7 @@ class Digests:
             )
         if self._evidence is None:
             self._evidence = ""
-            self._keep_evidence().addCallbacks(self._evidence_kept, self._failed)
+            self._checkpoints.keep_evidence().addCallbacks(self._evidence_kept, self._failed)
 
     def _evidence_kept(self, where: str) -> None:
         self._evidence = where
@@ -286,14 +280,15 @@ class Digests:
         """The next round waits until this one is decided. The verdict is repeated, since a frame can be lost."""
         if not latest.has_mismatch:
             return
-        overdue_ticks = latest.mismatch_ticks - (MAJORITY_TIMEOUT_ELECTIONS + 1) * self._election_ticks
+        election_ticks = node.raft.options.election_ticks
+        overdue_ticks = latest.mismatch_ticks - (MAJORITY_TIMEOUT_ELECTIONS + 1) * election_ticks
         right = latest.right_value(node)
         if right is None and not latest.is_verifying:
             latest.is_verifying = True
-            self._verify().addCallback(self._verified, node, latest).addErrback(self._failed)
+            self._checkpoints.checkpointer.verify().addCallback(self._verified, node, latest).addErrback(self._failed)
         if overdue_ticks < 0 or (right is None and not latest.is_verified):
-            self._ticks = min(self._ticks, (INTERVAL_ELECTIONS - 1) * self._election_ticks)
-        elif overdue_ticks % self._election_ticks == 0:
+            self._ticks = min(self._ticks, (INTERVAL_ELECTIONS - 1) * election_ticks)
+        elif overdue_ticks % election_ticks == 0:
             latest.verdict = Verdict(node.term, self._status.index, self._status.value if right is None else right)
             self._announce(node, latest, latest.verdict)
 
@@ -308,9 +303,9 @@ class Digests:
         voters = node.configuration.deciders
         for raft_id in _others(node):
             if raft_id not in voters or latest.values.get(raft_id) == verdict.value:
-                self._send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
+                self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
             elif raft_id in latest.values and (self._in_repair == raft_id or self._in_repair not in voters):
-                is_sent = self._send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # not to an older release
+                is_sent = self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # not to an older release
                 self._in_repair = raft_id if is_sent else self._in_repair
 
 

@@ -5,31 +5,37 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
+from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import CommitConflict
 from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, write_standing
+from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
 from znoded.zab_raft.peers.bootstrap import Found
 from znoded.zab_raft.peers.gate import GIVEN_UP
 from znoded.zab_raft.peers.identity import NO_CELL, Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application, StateMachine
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
+from znoded.zab_raft.replica.options import CellOptions, Environment
+from znoded.zab_raft.replica.recovery.records import look_for_renewal
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
-from znoded.zab_raft.replica.recovery.repair import advising, finish_repair, repairing
+from znoded.zab_raft.replica.recovery.repair import advising, repairing
 from znoded.zab_raft.replica.startup.from_seed import Seed, seed_origin
-from znoded.zab_raft.replica.startup.state import Recovered, enter, recover
+from znoded.zab_raft.replica.startup.state import Recovered, enter, open_log, read_log
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.log import Log
+from znoded.zab_raft.storage.log_reader import trim_log
 
 #: Make the connections of a member, given who it is, its data directory, whom to tell and who takes proxies.
 MakePeers = Callable[[Identity, str, PeerHandler, Proxies | None], Peers]
@@ -41,8 +47,6 @@ class Startup:
     """`open`, then `enter`. `directory`, `store` and `peers` are there as soon as `open` has got to them.
 
     A member that is excluded begins as an empty one, and has no `store` until it has entered.
-
-    `on_outdated(error)`: the cluster requires a feature level that this version does not support.
     """
 
     directory: DataDirectory
@@ -52,20 +56,19 @@ class Startup:
     def __init__(
         self,
         options: CellOptions,
-        files: Files,
+        environment: Environment,
         make_peers: MakePeers,
         handler: PeerHandler,
-        random_below: Callable[[int], int],
-        on_outdated: Callable[[BaseException], None],
+        driver: Driver,
     ) -> None:
-        self._files = files
+        self._files = environment.files
         self._make_peers = make_peers
         self._handler = handler
-        self._random_below = random_below
-        self._on_outdated = on_outdated
+        self._random_below = environment.random_below
+        self._driver = driver
         #: A member with a wildcard or loopback address learns its own one in `enter`.
         self.options = options
-        #: While the member is being repaired.
+        #: Where the log ended before a repair that is under way at the start.
         self.floor: LogEnd | None = None
         #: This member is or was in a cluster, or has met one. It never bootstraps another.
         self.knows_cluster = False
@@ -120,12 +123,6 @@ class Startup:
         self.peers.adopt(self.directory.identity)
         return recovered
 
-    def look_at_repair(self, node: Node, in_thread: Callable[..., object]) -> None:
-        """End a repair once the member has a state again and its log has reached the floor."""
-        if self.floor is not None and node.applied_index and not node.is_below_floor:
-            self.floor = None
-            in_thread(finish_repair, self.directory)
-
     def _read_directory(self, application: Application) -> None:
         self._open_directory(rejoins=False)
         with repairing(self.directory, self.options) as self.floor:
@@ -167,8 +164,12 @@ class Startup:
 
     def _open_peers(self, application: Application) -> None:
         self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler, application.proxies)
-        self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._on_outdated)
+        self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._outdated)
         self.peers.levels.hold = self.options.hold_level
+
+    def _outdated(self, error: BaseException) -> None:
+        """The cluster requires a feature level that this version does not support."""
+        self._driver.call_soon(partial(self._driver.fail, error))  # not within the handshake that found it out
 
     def _met_cluster(self) -> None:
         self.knows_cluster = True
@@ -189,14 +190,36 @@ class Startup:
         return None
 
     def _recover(self, application: Application) -> Recovered:
-        return recover(
-            self.directory,
-            self.store,
-            application.machine,
-            application.membership,
-            self.options.storage.segment_bytes,
-            self.options.tail_bytes,
-            self.options.core,
+        """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
+        options, directory, store, floor = self.options, self.directory, self.store, self.floor or NO_FLOOR
+        look_for_renewal(directory)
+        trim_log(directory.log_path, store.index, options.tail_bytes, directory.files)
+        # First: a member without its log rejoins, and needs an empty machine.
+        recovery = read_log(directory, store, options.core.applied_bytes)
+        with store.reading() as read_table:
+            if directory.meta.standalone:
+                # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
+                cell = CellState(Configuration.of([directory.identity.raft_id]), Membership(), {})
+            else:
+                cell = read_cell(read_table)
+                application.membership.bootstrap(cell.founding_roster)
+            if store.index:
+                application.machine.load(read_table)
+        standing = read_standing(directory.path, directory.meta.cell)
+        if standing:
+            recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force
+        log = Log(directory.log_path, options.storage.segment_bytes, directory.files)
+        writes = open_log(log, recovery, options.tail_bytes)
+        directory.set_initialised()
+        stored = recovery.stored(cell.configuration)
+        partner = standing.partner(floor) if standing else None
+        node = Node(
+            directory.identity.raft_id,
+            stored,
+            recovery.hard_state,
             self._random_below,
-            self.floor or NO_FLOOR,
+            options.core,
+            floor=floor,
+            partner=partner,
         )
+        return Recovered(options, directory, store, self.peers, cell, node, log, writes, self.floor is not None)

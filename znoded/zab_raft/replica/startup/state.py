@@ -2,39 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from znoded.feature_level import Level
-from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.messages import NOBODY, LogEnd
+from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.identity import new_cell_id
-from znoded.zab_raft.replica.machine import MembershipPlanner, StateMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
-from znoded.zab_raft.replica.recovery.records import look_for_renewal
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Log
-from znoded.zab_raft.storage.log_reader import trim_log
 from znoded.zab_raft.storage.recovery import MEMORY_BYTES, Recovery
 
 
 class Recovered(NamedTuple):
-    """What was on the disk. Everything of the log that counts is durable in `log`.
+    """What a member runs on. Everything of the log that counts is durable in `log`."""
 
-    `writes` are its parts: the last index of each, and its size in bytes.
-    """
-
+    options: CellOptions
+    directory: DataDirectory
+    store: Checkpoint
+    peers: Peers
     cell: CellState
     node: Node
     log: Log
+    #: The parts of the log: the last index of each, and its size in bytes.
     writes: list[tuple[int, int]]
+    is_being_repaired: bool
 
 
 def enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, roster: Membership) -> None:
@@ -63,44 +62,7 @@ def founding_bindings(roster: Membership, found: Found) -> Iterator[tuple[int, b
             yield raft_id, found.incarnations[member.number]
 
 
-def recover(
-    directory: DataDirectory,
-    store: Checkpoint,
-    machine: StateMachine,
-    membership: MembershipPlanner,
-    segment_bytes: int,
-    log_tail_bytes: int,
-    options: Options,
-    random_below: Callable[[int], int],
-    floor: LogEnd,
-) -> Recovered:
-    """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
-    look_for_renewal(directory)
-    trim_log(directory.log_path, store.index, log_tail_bytes, directory.files)
-    # First: a member without its log rejoins, and needs an empty machine.
-    recovery = read_log(directory, store, options.applied_bytes)
-    with store.reading() as read_table:
-        if directory.meta.standalone:
-            # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
-            cell = CellState(Configuration.of([directory.identity.raft_id]), Membership(), {})
-        else:
-            cell = read_cell(read_table)
-            membership.bootstrap(cell.founding_roster)
-        if store.index:
-            machine.load(read_table)
-    standing = read_standing(directory.path, directory.meta.cell)
-    if standing:
-        recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force
-    log = Log(directory.log_path, segment_bytes, directory.files)
-    writes = _open_log(log, recovery, log_tail_bytes)
-    directory.set_initialised()
-    stored = recovery.stored(cell.configuration)
-    partner = standing.partner(floor) if standing else None
-    node = Node(directory.identity.raft_id, stored, recovery.hard_state, random_below, options, floor, partner)
-    return Recovered(cell, node, log, writes)
-
-
-def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
+def open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
     """Write a short log again, or go on with a long one. Returns `Recovered.writes`."""
     if recovery.unread:
         log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)

@@ -1,0 +1,93 @@
+"""Applies committed entries: commands to the state machine, membership changes, and the first entry of each term."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from znoded.zab_raft.core.conf_change import ConfChange
+from znoded.zab_raft.core.messages import NOBODY, Entry, EntryKind
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.leadership.elections import Elections
+from znoded.zab_raft.replica.loop.proposals import Proposals
+from znoded.zab_raft.replica.machine import StateMachine
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
+from znoded.zab_raft.replica.recovery.digests import Digests
+from znoded.zab_raft.storage.checkpointer import Checkpointer
+
+
+class Applier:
+    """Tells the core, and each part that waits for an entry, what was applied."""
+
+    def __init__(
+        self,
+        *,
+        driver: Driver,
+        machine: StateMachine,
+        proposals: Proposals,
+        members: MembershipTracker,
+        elections: Elections,
+        digests: Digests,
+        checkpointer: Checkpointer,
+    ) -> None:
+        self._driver = driver
+        self._machine = machine
+        self._proposals = proposals
+        self._members = members
+        self._elections = elections
+        self._digests = digests
+        self._checkpointer = checkpointer
+
+    def apply(self, node: Node, committed: Sequence[Entry]) -> None:
+        for entries in self._digests.split(committed):
+            self._apply(node, entries)
+            self._digests.applied(node)
+
+    def state_replaced(self) -> None:
+        """A snapshot took the place of the state."""
+        self._members.changed()
+        self._proposals.own.give_again()  # some of it may have been applied unseen
+
+    def work_ahead(self) -> None:
+        """A large batch waits for the disk, so that little else is to be done."""
+        if not self._driver.failed:
+            self._driver.guarded(self._machine.work_ahead)
+
+    def _apply(self, node: Node, entries: Sequence[Entry]) -> None:
+        """Apply commands in runs: an entry that is none ends one."""
+        first, run = entries[0].index, []
+        command_kind = EntryKind.COMMAND  # looked up once: every write comes by
+        for entry in entries:
+            if entry.kind is command_kind:
+                run.append(entry.data)
+                continue
+            self._apply_commands(node, first, run)
+            first, run = entry.index + 1, []
+            if entry.kind is EntryKind.CONFIGURATION:
+                self._apply_change(node, entry)
+            else:
+                node.applied(entry.index)
+                self._elections.term_started(node, entry.term)
+        self._apply_commands(node, first, run)
+        self._checkpointer.grown()
+
+    def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
+        if commands:
+            self._machine.apply_batch(first_index, commands)
+            node.applied(first_index + len(commands) - 1)
+            self._proposals.applied(commands)
+
+    def _apply_change(self, node: Node, entry: Entry) -> None:
+        change = ConfChange.decode(entry.data)
+        self._members.bind(change)
+        leader_was_voter = node.leader in node.configuration.deciders
+        own_address = self._members.addresses.get(node.id)
+        if change.context:
+            self._apply_commands(node, entry.index, [change.context])
+        else:
+            node.applied(entry.index)
+        self._members.changed()
+        self._members.note_move(own_address)
+        if leader_was_voter and node.leader not in (NOBODY, *node.configuration.deciders):
+            self._elections.replace_leader(node)
+        self._driver.wake()  # another quorum may have committed what the next batch waited for
