@@ -14,7 +14,7 @@ from tests.zab_raft.journal import Journal
 from tests.zab_raft.members import JournalMember, commands_in
 from znoded.zab_raft.core.messages import EntryKind, HardState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.checksummed import with_checksum
+from znoded.zab_raft.storage.files import with_checksum
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
 

@@ -64,13 +64,16 @@ MUTANTS = [
 
 #: In `znoded/zab_raft`. The simulator's scripts have to find these.
 ACKNOWLEDGED = [
-    Mutant("log-is-never-noted", "replica/loop/note_schedule.py", "self._write(note)", "pass"),
+    Mutant("log-is-never-noted", "replica/loop/log_writer.py", "self._write(note)", "pass"),
     Mutant(
         "salvage-ignores-the-note", "storage/salvage.py", "max(sequences), read_note(log_path)", "max(sequences), None"
     ),
     Mutant("voters-leave-in-one-step", "replica/loop/proposals.py", "demotion(node.configuration, after)", "None"),
     Mutant(
-        "removed-member-is-not-told", "replica/removal_notice.py", "holds_committed = True", "holds_committed = False"
+        "removed-member-is-not-told",
+        "replica/loop/commit_notices.py",
+        "holds_committed = True",
+        "holds_committed = False",
     ),
     Mutant("applied-change-is-forgotten", "replica/startup/startup.py", "recovery.learn_commit(standing.at)", "pass"),
 ]

@@ -8,7 +8,12 @@ MUTANTS = [
     Mutant("checkpoint-is-sent-unverified", "storage/checkpoint.py", "verify_tables(source)", "pass"),
     Mutant("snapshot-is-taken-unverified", "peers/incoming_state.py", "verify_tables(source)", "pass"),
     Mutant("rebuilt-checkpoint-is-not-verified", "storage/checkpointer.py", "new.source().close()", "pass"),
-    Mutant("keys-are-not-looked-up", "storage/verify.py", "tables.look_up(table, [key for key, _ in items])", "items"),
+    Mutant(
+        "keys-are-not-looked-up",
+        "storage/table_digests.py",
+        "tables.look_up(table, [key for key, _ in items])",
+        "items",
+    ),
     Mutant("damaged-checkpoint-is-not-rewritten", "storage/checkpointer.py", "= self.store.damage", "= None"),
     Mutant("lost-log-end-keeps-its-term", "storage/salvage.py", "if end < header.base_bytes:", "if False:"),
     Mutant("any-mark-is-taken-for-the-salt", "storage/segment.py", ">= _SALT_BYTES - 1", ">= 0"),

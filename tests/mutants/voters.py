@@ -13,7 +13,10 @@ MUTANTS = [
     ),
     Mutant("upgrade-records-nobody", "replica/members/bindings.py", " **self._peers.incarnations.known,", ""),
     Mutant(
-        "founders-are-not-bound", "replica/startup/state.py", "if member.number in found.incarnations:", "if False:"
+        "founders-are-not-bound",
+        "replica/members/cluster_state.py",
+        "if member.number in found.incarnations:",
+        "if False:",
     ),
     Mutant(
         "bindings-are-not-stored",

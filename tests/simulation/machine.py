@@ -43,7 +43,7 @@ from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
-from znoded.zab_raft.replica.startup.state import Recovered
+from znoded.zab_raft.replica.startup.startup import Recovered
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 from znoded.zab_raft.storage.log_reader import LogReader
 

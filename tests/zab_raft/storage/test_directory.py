@@ -11,8 +11,8 @@ import pytest
 
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.checksummed import with_checksum
 from znoded.zab_raft.storage.directory import DataDirectory, Meta
+from znoded.zab_raft.storage.files import with_checksum
 
 
 def test_new_directory_gets_an_identity_that_stays(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from tests.zab_raft.damage import flip_byte, zero_bytes
 from tests.zab_raft.pump import PumpReactor
 from znoded.zab_raft.core.messages import HardState, LogEnd
 from znoded.zab_raft.errors import LogDamaged
-from znoded.zab_raft.replica.loop.note_schedule import BUSY_TICKS, NoteSchedule
+from znoded.zab_raft.replica.loop.log_writer import BUSY_TICKS, NoteSchedule
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Batch, Log
 from znoded.zab_raft.storage.log_thread import LogThread

@@ -13,8 +13,7 @@ from hypothesis import strategies as st
 from tests.zab_raft.damage import flip_text
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
-from znoded.zab_raft.storage.position import POSITION_TABLE
-from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE, DigestDiffers, checked, digest_of
+from znoded.zab_raft.storage.table_digests import DIGESTS_TABLE, POSITION_TABLE, DigestDiffers, checked, digest_of
 
 keys = st.sampled_from([b"/a", b"/b", b"/c", b"/long" + b"k" * 600])
 increments = st.lists(st.dictionaries(keys, st.none() | st.binary(max_size=8)), max_size=6)

@@ -21,8 +21,7 @@ from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source
 from znoded.net.listen import listen
 from znoded.net.reactor.interface import Reactor
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 log = Logger()
 

@@ -18,8 +18,7 @@ from contextlib import suppress
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.file_changes import FileReport, Members, edited_numbers
 from znoded.zab_raft.membership.server_lines import parse_members
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 FILE_NAME = "configured"
 _HEAD = "znoded configured members\nformat 1\n"

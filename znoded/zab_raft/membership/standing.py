@@ -18,8 +18,8 @@ from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd, Partner
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.files import with_checksum, without_checksum
 
 FILE_NAME = "standing"
 _HEAD = b"znoded standing\nformat 1\n"

@@ -10,8 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 FILE_NAME = "peers"
 FORMAT = 1

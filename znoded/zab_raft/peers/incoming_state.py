@@ -19,8 +19,7 @@ from znoded.zab_raft.peers.snapshot_wire import decode_chunk
 from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES, TABLES_LIMIT, CheckpointSource
 from znoded.zab_raft.storage.files import FILE_MODE, Files
 from znoded.zab_raft.storage.increment import give_way
-from znoded.zab_raft.storage.table_digests import DigestDiffers
-from znoded.zab_raft.storage.verify import verify_tables
+from znoded.zab_raft.storage.table_digests import DigestDiffers, verify_tables
 
 _STAMP = Struct(">QQ16s")
 _PROGRESS = b"progress of a snapshot on its way in"

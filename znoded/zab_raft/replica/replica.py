@@ -26,8 +26,7 @@ from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents
 from znoded.zab_raft.replica.recovery.digests import DigestStatus
 from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
 from znoded.zab_raft.replica.running import RunningReplica
-from znoded.zab_raft.replica.startup.startup import MakePeers, Startup
-from znoded.zab_raft.replica.startup.state import Recovered
+from znoded.zab_raft.replica.startup.startup import MakePeers, Recovered, Startup
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpoint import CheckpointSource
 from znoded.zab_raft.storage.directory import DataDirectory

@@ -33,7 +33,7 @@ from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
 from znoded.zab_raft.replica.recovery.repair import finish_repair
-from znoded.zab_raft.replica.startup.state import Recovered
+from znoded.zab_raft.replica.startup.startup import Recovered
 from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Batch

@@ -30,16 +30,19 @@ from znoded.zab_raft.storage.increment import (
     give_way,
     write_increment,
 )
-from znoded.zab_raft.storage.position import POSITION_KEY, POSITION_TABLE, Position
 from znoded.zab_raft.storage.table_digests import (
     DIGESTS_TABLE,
+    POSITION_KEY,
+    POSITION_TABLE,
+    CheckLoose,
     DigestDiffers,
+    Position,
     TableDigests,
     checked,
     digest_change,
     digest_of,
+    verify_tables,
 )
-from znoded.zab_raft.storage.verify import CheckLoose, verify_tables
 
 ReadTable = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 

@@ -21,8 +21,7 @@ from znoded.platforms import lock_file
 from znoded.volume import contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.peers.identity import CELL_ID_BYTES, INCARNATION_BYTES, NO_CELL, Identity
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
-from znoded.zab_raft.storage.files import FILE_MODE, Files
+from znoded.zab_raft.storage.files import FILE_MODE, Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, separate_log
 
 #: The newest format; this version reads all up to it. In format 2 the log of a standalone member holds Raft's own

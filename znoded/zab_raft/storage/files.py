@@ -7,7 +7,12 @@ import os
 from collections.abc import Callable, Sequence
 
 from znoded.atomic_file import fsync_directory, replacing
+from znoded.jute.checksum import crc32c
 from znoded.platforms import UNSUPPORTED, fsync
+from znoded.zab_raft.errors import FileDamaged
+
+_CHECKSUM_MARK = b"crc32c "
+
 
 #: The owner alone changes anything; its group, such as that of backups, may read.
 FILE_MODE = 0o640
@@ -126,3 +131,20 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
     while data:
         written = os.pwrite(descriptor, data, offset)
         data, offset = data[written:], offset + written
+
+
+def with_checksum(text: bytes) -> bytes:
+    """The content of a small file, such as `meta`, that holds `text`: its lines, and one with their checksum."""
+    return text + _last_line(text)
+
+
+def without_checksum(content: bytes, path: str) -> bytes:
+    """The text of the file `path`, which has this content. Raises FileDamaged if it is damaged."""
+    text, mark, _ = content.rpartition(_CHECKSUM_MARK)
+    if not mark or content[len(text) :] != _last_line(text):
+        raise FileDamaged(f"{path} is damaged: its checksum does not match")
+    return text
+
+
+def _last_line(text: bytes) -> bytes:
+    return _CHECKSUM_MARK + b"%08x\n" % crc32c(text)

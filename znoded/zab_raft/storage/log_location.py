@@ -19,8 +19,7 @@ from twisted.logger import Logger
 
 from znoded.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 log = Logger()
 

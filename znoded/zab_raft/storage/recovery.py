@@ -14,6 +14,8 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, changes_among, size_bytes
 from znoded.zab_raft.core.stored import StoredLog, Unread
 from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Sealed
 from znoded.zab_raft.storage.log_reader import LogReader
 from znoded.zab_raft.storage.segment import Record, SegmentReader, encode_entries, segment_name, sequence_of
@@ -268,3 +270,12 @@ def _in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
             begin, portion_bytes = place + 1, 0
     if begin < len(entries):
         yield entries[begin:]
+
+
+def read_log(directory: DataDirectory, store: Checkpoint, memory_bytes: int = MEMORY_BYTES) -> Recovery:
+    """What the log has beside the checkpoint. Raises LogDamaged, also if there is none and there was."""
+    recovery = Recovery(directory.log_path, store.index, store.term, memory_bytes)
+    if recovery.empty and directory.meta.initialised:
+        raise LogDamaged(f"{directory.log_path} has no segment")
+    recovery.read()
+    return recovery

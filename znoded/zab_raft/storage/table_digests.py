@@ -8,13 +8,27 @@ The digests are a table too; the digest of that one, the seal, lies with the pos
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from struct import Struct
-from typing import Any
+from typing import Any, Protocol
 
 from znoded.jute.checksum import crc32c
-from znoded.zab_raft.storage.increment import Item
+from znoded.zab_raft.storage.increment import PORTION_BYTES, PORTION_ITEMS, Item, give_way
+
+#: Given all items of a table, and a part of a value by table and key: what is wrong with the loose tables, if anything.
+CheckLoose = Callable[
+    [Callable[[bytes], Sequence[tuple[bytes, bytes]]], Callable[[bytes, bytes, slice], bytes | None]], str
+]
+
+
+POSITION_TABLE = b"position"
+POSITION_KEY = b"index and term"
+
+_FIELDS = Struct(">QQQ")
+_CHECKSUM = Struct(">I")
+
 
 #: Stored table -> its digest.
 DIGESTS_TABLE = b"digests"
@@ -95,3 +109,64 @@ def _chunks(items: Iterable[tuple[bytes, bytes]]) -> Iterator[Sequence[tuple[byt
     rest = iter(items)
     while chunk := list(islice(rest, _CHUNK_ITEMS)):
         yield chunk
+
+
+class Tables(Protocol):
+    """The stored tables as of one moment. `seal` is the digest of the table of digests."""
+
+    seal: int
+
+    def read(self, table: bytes) -> list[tuple[bytes, bytes]]: ...
+
+    def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> list[tuple[bytes, bytes]]: ...
+
+    def look_up(self, table: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, bytes]]: ...
+
+
+def verify_tables(tables: Tables) -> None:
+    """Raise `DigestDiffers` unless each table that has a digest holds what was stored. Blocks; uses little memory."""
+    for table, digest in _digests(tables).items():
+        if sum(map(digest_of, _portions(tables, table))) % _WRAP != digest:
+            raise DigestDiffers(f"table {table.decode()!r} does not match its digest")
+
+
+def _digests(tables: Tables) -> Mapping[bytes, int]:
+    stored = tables.read(DIGESTS_TABLE)
+    if digest_of(stored) % _WRAP != tables.seal:
+        raise DigestDiffers(f"table {DIGESTS_TABLE.decode()!r} does not match its digest")
+    return {table: int.from_bytes(digest) for table, digest in stored}
+
+
+def _portions(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Each key is also looked up: a scan does not read the B-tree's inner keys, but updates rely on them."""
+    after = b""
+    while items := tables.items(table, after, PORTION_ITEMS, PORTION_BYTES):
+        if items[-1][0] <= after or tables.look_up(table, [key for key, _ in items]) != items:
+            raise DigestDiffers(f"the keys of table {table.decode()!r} are out of order")
+        yield items
+        after = items[-1][0]
+        give_way(len(items))
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """Where in the log a checkpoint is: the entry that was applied last. `seal` is the digest of the table of digests."""
+
+    index: int
+    term: int
+    seal: int
+
+    def encode(self) -> bytes:
+        """The form in which it is stored, with its own checksum."""
+        fields = _FIELDS.pack(self.index, self.term, self.seal)
+        return fields + _CHECKSUM.pack(crc32c(fields))
+
+    @classmethod
+    def decode(cls, stored: bytes | None) -> Position:
+        """From its stored form, None being a checkpoint that holds nothing. Raises DigestDiffers."""
+        if stored is None:
+            return cls(0, 0, 0)
+        fields = stored[: _FIELDS.size]
+        if len(stored) != _FIELDS.size + _CHECKSUM.size or _CHECKSUM.pack(crc32c(fields)) != stored[_FIELDS.size :]:
+            raise DigestDiffers("its checksum does not match")
+        return cls(*_FIELDS.unpack(fields))

@@ -11,10 +11,14 @@ from typing import Protocol
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.leadership.health import DiskMonitor
-from znoded.zab_raft.replica.loop.note_schedule import NoteSchedule
-from znoded.zab_raft.replica.startup.state import Recovered
-from znoded.zab_raft.storage.log import Batch, Readies
+from znoded.zab_raft.replica.startup.startup import Recovered
+from znoded.zab_raft.storage.log import Batch, Log, Readies
 from znoded.zab_raft.storage.log_thread import LogThread
+from znoded.zab_raft.storage.sync_note import SyncNote
+
+#: A log that is never quiet for a tick is noted after so many.
+BUSY_TICKS = 10
+
 
 #: So many times as much is kept for a member that is connected.
 CATCHING_UP_FACTOR = 8
@@ -165,3 +169,24 @@ class WriteQueue:
     def _changes_nothing(self, ready: Ready) -> bool:
         """It only waits for what was written before: a new commit index alone need not be stored."""
         return not ready.entries and ready.hard_state[:2] == self._stored_vote
+
+
+class NoteSchedule:
+    """Has the sync note written as soon as the log is quiet, now and then while it is busy, and never when idle."""
+
+    def __init__(self, log: Log, write: Callable[[SyncNote], None]) -> None:
+        self._log = log
+        self._write = write
+        self._seen: SyncNote | None = None
+        self._written: SyncNote | None = None
+        self._ticks_behind = 0
+
+    def tick(self, applied_index: int) -> None:
+        """What is applied is both committed and durable here."""
+        note = self._log.durable.committed(applied_index)
+        if note != self._written:
+            self._ticks_behind += 1
+            if note == self._seen or self._ticks_behind >= BUSY_TICKS:
+                self._written, self._ticks_behind = note, 0
+                self._write(note)
+        self._seen = note

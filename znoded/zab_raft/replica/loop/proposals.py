@@ -15,14 +15,13 @@ from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.loop.coalescing import DelayTimer
-from znoded.zab_raft.replica.loop.commit_notices import CommitNotices
+from znoded.zab_raft.replica.loop.commit_notices import CommitNotices, Removal, RemovalNotice
 from znoded.zab_raft.replica.loop.group_commit import GroupCommit
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal, first_within
 from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.machine import Application, Plan, Refusal
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import CellOptions
-from znoded.zab_raft.replica.removal_notice import Removal, RemovalNotice
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
 BATCH_BYTES_LIMIT = 1 << 20

@@ -5,7 +5,7 @@ It is a table of the checkpoint like any of the state machine's, and becomes dur
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from struct import Struct
 from typing import NamedTuple
 
@@ -22,7 +22,7 @@ from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, SeedMark
+from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, Found, SeedMark
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
@@ -168,3 +168,10 @@ def _encode_address(item: tuple[int, tuple[int, str]]) -> bytes:
 
 def _read_address(reader: Reader) -> tuple[int, tuple[int, str]]:
     return reader.long(), (reader.int(), (reader.ustring() or b"").decode())
+
+
+def founding_bindings(roster: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
+    """The raft id and the incarnation of each member that took part in the founding."""
+    for raft_id, member in roster.members.items():
+        if member.number in found.incarnations:
+            yield raft_id, found.incarnations[member.number]

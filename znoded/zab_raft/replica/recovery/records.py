@@ -12,9 +12,8 @@ from dataclasses import asdict, dataclass
 from twisted.logger import Logger
 
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.directory import DataDirectory
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 FORMAT = 1
 FILE_NAME = "renewals"

@@ -40,10 +40,9 @@ from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
 from znoded.zab_raft.replica.options import CellOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
-from znoded.zab_raft.storage.checksummed import with_checksum, without_checksum
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory, read_meta
-from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.salvage import Promises, salvage

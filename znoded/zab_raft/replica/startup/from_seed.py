@@ -26,10 +26,10 @@ from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
 from znoded.zab_raft.peers.identity import new_cell_id
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, Foundation
-from znoded.zab_raft.replica.startup.state import founding_bindings, read_log
+from znoded.zab_raft.replica.members.cluster_state import CellState, Foundation, founding_bindings
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
+from znoded.zab_raft.storage.recovery import read_log
 from znoded.zab_raft.storage.segment import sequence_of
 
 log = Logger()

@@ -6,41 +6,56 @@ import re
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
+from znoded.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import CommitConflict
-from znoded.zab_raft.core.messages import NO_FLOOR, LogEnd
+from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
-from znoded.zab_raft.peers.bootstrap import Found
+from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.gate import GIVEN_UP
-from znoded.zab_raft.peers.identity import NO_CELL, Identity
+from znoded.zab_raft.peers.identity import NO_CELL, Identity, new_cell_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application, StateMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
+from znoded.zab_raft.replica.members.cluster_state import CellState, founding_bindings, read_cell
 from znoded.zab_raft.replica.options import CellOptions, Environment
 from znoded.zab_raft.replica.recovery.records import look_for_renewal
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
 from znoded.zab_raft.replica.recovery.repair import advising, repairing
 from znoded.zab_raft.replica.startup.from_seed import Seed, seed_origin
-from znoded.zab_raft.replica.startup.state import Recovered, enter, open_log, read_log
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.log_reader import trim_log
+from znoded.zab_raft.storage.recovery import Recovery, read_log
 
 #: Make the connections of a member, given who it is, its data directory, whom to tell and who takes proxies.
 MakePeers = Callable[[Identity, str, PeerHandler, Proxies | None], Peers]
-
 _log = Logger()
+
+
+class Recovered(NamedTuple):
+    """What a member runs on. Everything of the log that counts is durable in `log`."""
+
+    options: CellOptions
+    directory: DataDirectory
+    store: Checkpoint
+    peers: Peers
+    cell: CellState
+    node: Node
+    log: Log
+    #: The parts of the log: the last index of each, and its size in bytes.
+    writes: list[tuple[int, int]]
+    is_being_repaired: bool
 
 
 class Startup:
@@ -117,7 +132,7 @@ class Startup:
             elif self.directory.has_old_files:
                 set_aside(self.directory)
                 self._open_store(application.machine)
-            enter(self.directory, self.store, decision, self.options.roster)
+            _enter(self.directory, self.store, decision, self.options.roster)
         del seed  # it holds a whole state in memory
         recovered = self._recover(application)
         self.peers.adopt(self.directory.identity)
@@ -209,7 +224,7 @@ class Startup:
         if standing:
             recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force
         log = Log(directory.log_path, options.storage.segment_bytes, directory.files)
-        writes = open_log(log, recovery, options.tail_bytes)
+        writes = _open_log(log, recovery, options.tail_bytes)
         directory.set_initialised()
         stored = recovery.stored(cell.configuration)
         partner = standing.partner(floor) if standing else None
@@ -223,3 +238,35 @@ class Startup:
             partner=partner,
         )
         return Recovered(options, directory, store, self.peers, cell, node, log, writes, self.floor is not None)
+
+
+def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, roster: Membership) -> None:
+    """Make a blank member one of a cell, durably; a crash in between leaves it blank. `roster` founds a new cell."""
+    if isinstance(decision, Found):
+        cell_id, raft_id = new_cell_id(), roster.raft_id(directory.meta.member) or NOBODY
+        cell = CellState.founding(roster)
+        if directory.meta.level >= Level.SAFETY:
+            cell = cell.bound(founding_bindings(roster, decision))
+    else:
+        welcome = decision.welcome
+        cell_id, raft_id = welcome.cell, welcome.raft_id
+        if welcome.founding:
+            cell = CellState.founding(Membership.decode(welcome.roster))
+        else:
+            cell = CellState.joining(welcome.members)
+        cell = cell.bound(welcome.bindings.items())
+    store.write(cell.changes(), 0, 0)
+    directory.enter_cell(cell_id, raft_id)
+
+
+def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
+    """Write a short log again, or go on with a long one. Returns `Recovered.writes`."""
+    if recovery.unread:
+        log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)
+        return [(segment.last_index, segment.size_bytes) for segment in recovery.segments]
+    recovery.cut_tail(log_tail_bytes)
+    indexes = recovery.first_index, recovery.last_index
+    tail = list(recovery.tail())
+    payloads = [payload for _, payload in tail]
+    log.begin(recovery.sequence + 1, recovery.hard_state, *indexes, payloads, recovery.segments, recovery.last_term)
+    return [(last_index, len(payload)) for last_index, payload in tail]
