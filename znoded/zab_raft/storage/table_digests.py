@@ -150,7 +150,7 @@ def _portions(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Where in the log a checkpoint is: the entry that was applied last. `seal` is the digest of the table of digests."""
+    """The last entry that a checkpoint has applied. `seal` is the digest of the table of digests."""
 
     index: int
     term: int

@@ -16,6 +16,7 @@ from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.leadership.elections import Elections
 from znoded.zab_raft.replica.loop.applier import Applier
 from znoded.zab_raft.replica.loop.group_commit import CROWD_COMMANDS
+from znoded.zab_raft.replica.loop.invariants import Invariants
 from znoded.zab_raft.replica.loop.log_reads import LogReads
 from znoded.zab_raft.replica.loop.log_writer import LogWriter
 from znoded.zab_raft.replica.loop.proposals import Proposals
@@ -58,6 +59,7 @@ class ReadyLoop:
         self._elections = elections
         self._applier = applier
         self._timings = timings
+        self._invariants = Invariants(node)
         self._seconds = driver.reactor.seconds
 
     def turn(self) -> None:
@@ -87,6 +89,7 @@ class ReadyLoop:
         self._driver.wake()
 
     def _take(self, node: Node, ready: Ready) -> None:
+        self._invariants.check_state()
         for message in ready.messages:
             self._send(message)
         if ready.must_store:
@@ -103,6 +106,7 @@ class ReadyLoop:
             self._reads.failed(ready.failed_reads)
 
     def _send(self, message: Message) -> None:
+        self._invariants.check_promise(message)
         if isinstance(message, InstallSnapshot):
             self._snapshots.send(message)
         elif not self._peers.send(message.to, FrameKind.RAFT, message) and isinstance(message, AppendRequest):
@@ -127,6 +131,7 @@ class ReadyLoop:
             self._stored(ready)
 
     def _stored(self, ready: Ready) -> None:
+        self._invariants.stored(ready)
         if ready.messages_after_sync:
             for message in self._node.after_sync(ready):
                 self._send(message)
