@@ -15,7 +15,7 @@ from tests.support.server_process import ServerProcess
 from tests.zab_raft.members import JournalMember
 from tests.zab_raft.split_files import GatedFiles
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.replica.replica import STOP_TIMEOUT_S
+from znoded.zab_raft.replica.running import STOP_TIMEOUT_S
 from znoded.zab_raft.storage.directory import DataDirectory
 
 LISTENING = "0A"
