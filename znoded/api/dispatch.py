@@ -109,7 +109,7 @@ class Api(Resource):
             return identities_of(request.getHeader(b"authorization"), host, state.config, certified)
         except errors.ApiError as error:
             state.stats.auth_failures += 1
-            state.complaints.add(host, request.peer[1], f"API request refused: {error.body['message']}")
+            state.client_log.add(host, request.peer[1], f"API request refused: {error.body['message']}")
             raise
 
     def _count(self, operation: str, result: str) -> None:

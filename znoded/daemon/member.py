@@ -134,7 +134,7 @@ def assemble_member(
             state, replica, status.began_leading, front_end.leader_monitor.look, front_end.leader_reached
         ),
         membership=ReconfigPlanner(
-            state.tree, lambda: replica.configuration, partial(state.complaints.allows, "reconfig")
+            state.tree, lambda: replica.configuration, partial(state.client_log.allows, "reconfig")
         ),
         digests=DigestReports(feed, front_end.alarms),
         on_fatal=front_end.fail,

@@ -106,16 +106,16 @@ class ReconfigPlanner:
 
     def __init__(self, tree: Tree, configuration: Callable[[], Configuration], may_log: Callable[[], bool]) -> None:
         self._tree = tree
-        self._roster = TreeMembership(tree)
+        self._membership = TreeMembership(tree)
         self._configuration = configuration
         self._may_log = may_log
 
     @property
     def roster(self) -> Membership:
-        return self._roster.current
+        return self._membership.current
 
-    def bootstrap(self, roster: Membership) -> None:
-        self._roster.bootstrap(roster)
+    def bootstrap(self, membership: Membership) -> None:
+        self._membership.bootstrap(membership)
 
     def plan_change(self, command: bytes) -> Plan | bytes:
         return plan_change(self._tree, self._configuration(), command, self._may_log)

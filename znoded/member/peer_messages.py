@@ -13,14 +13,14 @@ from znoded.zab_raft.replica.replica import Replica
 
 
 def other_members(replica: Replica) -> list[Neighbour]:
-    """Learners too. None while this member has not joined its cluster."""
+    """The other members, learners included. There are none while this member has not joined its cluster."""
     if replica.standalone or not replica.has_entered:
         return []
     return [member_neighbour(replica, raft_id) for raft_id in replica.bus.recipients(FrameKind.SURVEY)]
 
 
 def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
-    """It may be one that this member's roster does not have yet."""
+    """The neighbour for a raft id, which the membership may not have yet."""
     member, level = replica.roster.members.get(raft_id), replica.level_of(raft_id)
     number = member.number if member else None
     fault = NOT_CONNECTED if not level else TOO_OLD if level < FRAME_LEVELS[FrameKind.SURVEY] else ""

@@ -40,7 +40,7 @@ FAIL_READS_ELECTIONS = 3
 #: A snapshot may pause for so many before another upstream is looked for.
 SNAPSHOT_ELECTIONS = 5
 #: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
-PATIENCE_ELECTIONS_MOST = 32
+MAX_BACKOFF_ELECTIONS = 32
 STATUS_S = 1.0
 STOP_TIMEOUT_S = 2.0
 #: The history and the record of changes are put away when this much was applied, and with each status.
@@ -389,8 +389,8 @@ class Upstream:
 
     def _give_time(self) -> None:
         """A change discards a frame that is under way. On a slow link, a large one would never get through."""
-        patience = min(1 << max(0, self._vain_changes - 1), PATIENCE_ELECTIONS_MOST)
-        elections = max(patience, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
+        backoff = min(1 << max(0, self._vain_changes - 1), MAX_BACKOFF_ELECTIONS)
+        elections = max(backoff, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
         self._settled_s = self._reactor.seconds() + elections * self._election_s
 
     def _frame_advanced(self, link: Link) -> None:

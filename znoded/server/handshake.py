@@ -46,7 +46,7 @@ from znoded.zab_raft.peers.handshake import is_handshake
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 #: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
-CONNECT_REQUEST_BYTES_MOST = 128 * 1024
+MAX_CONNECT_REQUEST_BYTES = 128 * 1024
 #: The marks of a parent and its workers differ only in so many low bits.
 SIBLING_BITS = 10
 
@@ -65,7 +65,7 @@ def _why_no_connect_request(word: bytes, length: int) -> str:
     """`word` is the first four bytes of a connection, and `length` the same as a number."""
     if may_be_header(word):
         return "sent a PROXY header, but its address is not in client.proxy_protocol_from"
-    sizes = f"{CONNECT_REQUEST_BYTES} to {CONNECT_REQUEST_BYTES_MOST}"
+    sizes = f"{CONNECT_REQUEST_BYTES} to {MAX_CONNECT_REQUEST_BYTES}"
     return f"sent a first frame of {length} bytes, but a connect request has {sizes}"
 
 
@@ -129,7 +129,7 @@ class Handshake:
             connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
             return b""
         (length,) = INT.unpack(word)
-        if not CONNECT_REQUEST_BYTES <= length <= CONNECT_REQUEST_BYTES_MOST:
+        if not CONNECT_REQUEST_BYTES <= length <= MAX_CONNECT_REQUEST_BYTES:
             self._limiter.cut_off(connection, _why_no_connect_request(word, length))
             return b""
         if len(data) < 4 + length:

@@ -96,7 +96,7 @@ class Limiter:
     def hit(self, limit: str, host: str, effect: str, count: int = 1) -> None:
         """Count that a client reached the limit with this key, and log it, rate-limited for each limit."""
         self.hits[limit] += count
-        if self._state.complaints.allows(limit):
+        if self._state.client_log.allows(limit):
             log.warn("limits.{limit} reached by {host}: {effect}", limit=limit, host=host, effect=effect)
 
     def report(self) -> None:
@@ -121,5 +121,5 @@ class Limiter:
         if connection.state is not State.ENDED:
             if limit:
                 self.hits[limit] += 1
-            self._state.complaints.add(connection.host, connection.port, why)
+            self._state.client_log.add(connection.host, connection.port, why)
             connection.abort()

@@ -142,7 +142,7 @@ class Tenancy(TreeObserver):
             path, kind, is_refused = tenants.findings.popleft()
             tenant = printable(path[1:].partition(b"/")[0].decode(errors="replace"))
             # Not while the log is replayed.
-            if self._availability.serving and self._state.complaints.allows(f"secret in {tenant}"):
+            if self._availability.serving and self._state.client_log.allows(f"secret in {tenant}"):
                 log.warn(
                     "secret scanner: {kind} in a value for {path}; the write was {outcome}",
                     kind=kind,

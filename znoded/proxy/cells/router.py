@@ -118,7 +118,7 @@ class Router:
     def complain(self, host: str, reason: str, why: str) -> None:
         """Count a refusal, and log it at a limited rate."""
         self._refusals[reason] += 1
-        if self.default.state.complaints.allows(reason):
+        if self.default.state.client_log.allows(reason):
             log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:LOGGED_CHARACTERS])))
 
     # ---- changes

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
 #: The slowest reader that is allowed for takes this long for a frame.
 FRAME_MS = 10
-MARGIN_LEAST_MS = 500
+MIN_MARGIN_MS = 500
 #: Marks kept for one connection.
-MARKS_MOST = 64
+MAX_MARKS = 64
 #: The receipts of all connections are collected for this long and become one command.
 BATCH_S = 0.1
 
@@ -79,9 +79,9 @@ class Listener:
         received = 0
         while marks and marks[0].due_ms <= now_ms and marks[0].due_pings <= self._pings:
             received = marks.popleft().zxid
-        if not self._is_marked and len(marks) < MARKS_MOST:
+        if not self._is_marked and len(marks) < MAX_MARKS:
             self._is_marked = True
-            due_ms = max(self._drained_ms, now_ms) + timeout_ms * 2 // 3 + max(timeout_ms // 12, MARGIN_LEAST_MS)
+            due_ms = max(self._drained_ms, now_ms) + timeout_ms * 2 // 3 + max(timeout_ms // 12, MIN_MARGIN_MS)
             marks.append(Mark(sent_zxid, due_ms, self._pings + pings_in_read_timeout(timeout_ms)))
         return received
 

@@ -115,7 +115,7 @@ class Housekeeping:
 
     def _close_silent_connections(self) -> None:
         state = self._state
-        state.complaints.end_period()
+        state.client_log.end_period()
         self._limiter.report()
         self._look_at_tree()
         for connection in state.admission.overstayed(state.monotonic_ms()):

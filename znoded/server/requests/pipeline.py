@@ -640,7 +640,7 @@ class Pipeline:
             self._require_room(connection, gained)
         except (JuteError, auth.AuthFailed) as error:
             self._stats.auth_failures += 1
-            self._state.complaints.add(connection.host, connection.port, f"authentication failed: {error}")
+            self._state.client_log.add(connection.host, connection.port, f"authentication failed: {error}")
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
             return
         connection.add_identities(gained)
@@ -651,7 +651,7 @@ class Pipeline:
 
     def _refuse_login(self, connection: ClientConnection, xid: int, why: str) -> None:
         self._stats.auth_failures += 1
-        self._state.complaints.add(connection.host, connection.port, why)
+        self._state.client_log.add(connection.host, connection.port, why)
         self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
 
     def _require_room(self, connection: ClientConnection, gained: tuple[Identity, ...]) -> None:
@@ -675,7 +675,7 @@ class Pipeline:
             answer = auth.sasl_step(connection, token or b"", self._state.config.auth)
         except (JuteError, SaslFailure) as error:
             self._stats.auth_failures += 1
-            self._state.complaints.add(connection.host, connection.port, f"SASL authentication failed: {error}")
+            self._state.client_log.add(connection.host, connection.port, f"SASL authentication failed: {error}")
             no_token = encode_buffer(None)  # the one error that has a body (protocol facts 13)
             is_required = SASL.text in self._state.config.auth.require
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED

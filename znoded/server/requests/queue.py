@@ -21,7 +21,7 @@ from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
 
 _PING = struct.pack(">iii", 8, PING_XID, Op.PING)
-#: Between two looks for pings, at most.
+#: The longest time between two checks for pings.
 LOOK_S = 0.25
 #: Long requests wait in the lane of their op. These also wait for room for their replies.
 LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}

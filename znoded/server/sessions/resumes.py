@@ -87,7 +87,7 @@ class Resumes:
         self._availability.has_storm = True
         self.storm_count += 1
         self._look_later()
-        if self._state.complaints.allows("storm"):
+        if self._state.client_log.allows("storm"):
             log.info("reconnect storm: many clients resume their sessions; new sessions and bulk writes are delayed")
 
     def _send_soon(self) -> None:
