@@ -1,4 +1,4 @@
-"""Feature levels: which commands, peer frames and stored tables the members of a cell may use.
+"""Feature levels: which commands, peer frames and stored tables the members of a cluster may use.
 
 Anything that an older version would not know, or would apply differently, belongs to a level. A command or a table is
 used only when `Tree.level` has reached its level, and a frame is sent only to a peer that supports its level.
@@ -41,7 +41,7 @@ def first_release(level: int) -> str:
 
 
 class UpgradeNeeded(Exception):
-    """The cell or its data uses something that this version does not know. The member must stop."""
+    """The cluster or its data uses something that this version does not know. The member must stop."""
 
     @classmethod
     def for_level(cls, user: str, level: int, version: str) -> UpgradeNeeded:

@@ -75,10 +75,6 @@ class Scheme(NamedTuple):
         return not self.enabled_by or bool(attrgetter(self.enabled_by)(config))
 
 
-def _is_anyone(acl_id: bytes) -> bool:
-    return acl_id == b"anyone"
-
-
 def _is_digest_id(acl_id: bytes) -> bool:
     # Java's split leaves out empty parts at the end.
     return len(acl_id.rstrip(b":").split(b":")) == 2
@@ -90,10 +86,6 @@ def _is_principal(acl_id: bytes) -> bool:
 
 def _is_x509_name(acl_id: bytes) -> bool:
     return not acl_id or _X509_NAME.fullmatch(acl_id) is not None
-
-
-def _is_network(acl_id: bytes) -> bool:
-    return parse_network(acl_id) is not None
 
 
 def parse_network(acl_id: bytes) -> tuple[int, int, int] | None:
@@ -145,8 +137,8 @@ X509 = Scheme(
     acl_option="x509_ids",
 )
 #: Every client has the identity of its address.
-IP = Scheme(b"ip", _is_network, "ADDRESS[/BITS]", match=Match.NETWORK)
-WORLD = Scheme(b"world", _is_anyone, "anyone", match=Match.ANYONE)
+IP = Scheme(b"ip", lambda name: parse_network(name) is not None, "ADDRESS[/BITS]", match=Match.NETWORK)
+WORLD = Scheme(b"world", lambda name: name == b"anyone", "anyone", match=Match.ANYONE)
 #: In the ACL of a request only: it is replaced by the sender's authenticated identities.
 AUTH = Scheme(b"auth")
 #: Its one identity, `acl.SUPER`, passes every ACL.

@@ -51,69 +51,49 @@ class Command(IntEnum):
     NEW_TERM = -20, Level.BASE
     #: A reconfig as the leader decided it: int error, buffer membership, buffer its text, buffer the client's command.
     DECIDED_RECONFIG = -21, Level.BASE
-    #: long time_ms, buffer membership, buffer its text.
-    SET_MEMBERSHIP = -22, Level.BASE
+    SET_MEMBERSHIP = -22, Level.BASE  # long time_ms, buffer membership, buffer its text
     #: A connection takes a session over, which then takes commands of this attach only: int timeout_ms.
     ATTACH = -23, Level.BASE
-    #: A write of the native API: a `TxnRequest`.
-    TXN = -24, Level.BASE
-    #: Which watch events clients have received: pairs of long session, long zxid.
-    RECEIPTS = -33, Level.ONE_ENGINE
+    TXN = -24, Level.BASE  # a write of the native API: a `TxnRequest`
+    RECEIPTS = -33, Level.ONE_ENGINE  # which watch events clients have received: pairs of long session, long zxid
 
     # A live migration. The sequence of these decisions, and of LINK, is the generation that they were made on.
     #: byte phase (FOLLOWING as the first command of a new cluster, or FROZEN), long term.
     MIGRATION_BEGIN = -40, Level.ONE_ENGINE
-    #: boolean forced.
-    CUTOVER = -41, Level.ONE_ENGINE
-    #: These three have no record.
-    MIGRATION_THAW = -42, Level.ONE_ENGINE
-    MIGRATION_DISCARD = -43, Level.ONE_ENGINE
-    MIGRATION_FINISH = -44, Level.ONE_ENGINE
-    #: buffer: the text for /zookeeper/config, or null for the cluster's own.
-    SHOW_CONFIG = -45, Level.ONE_ENGINE
-    #: The reason, as text.
-    DIVERGE = -46, Level.ONE_ENGINE
-    #: long link id.
-    LINK = -47, Level.ONE_ENGINE
+    CUTOVER = -41, Level.ONE_ENGINE  # boolean forced
+    MIGRATION_THAW = -42, Level.ONE_ENGINE  # no record
+    MIGRATION_DISCARD = -43, Level.ONE_ENGINE  # no record
+    MIGRATION_FINISH = -44, Level.ONE_ENGINE  # no record
+    SHOW_CONFIG = -45, Level.ONE_ENGINE  # buffer: the text for /zookeeper/config, or null for the cluster's own
+    DIVERGE = -46, Level.ONE_ENGINE  # the reason, as text
+    LINK = -47, Level.ONE_ENGINE  # long link id
     #: long link id, a piece of the difference to ZooKeeper's snapshot (`migration.pieces`).
     LINK_LOAD = -48, Level.ONE_ENGINE
     #: long link id, long epoch, long zxid of the snapshot or 0, long writes that the snapshot shows, buffer servers.
     LINK_UP = -49, Level.ONE_ENGINE
-    #: long link id.
-    LINK_DOWN = -50, Level.ONE_ENGINE
+    LINK_DOWN = -50, Level.ONE_ENGINE  # long link id
     #: long link id, `Asked`, ZooKeeper's txn. Session, attach and sequence are those of the command that it answers.
     LEGACY_TXN = -51, Level.ONE_ENGINE
     #: No record. It returns from ZooKeeper after all that was committed there; the attach is the proposer's token.
     BARRIER = -52, Level.ONE_ENGINE
-    #: Bytes for the other members, of no effect on the state.
-    NOTE = -53, Level.ONE_ENGINE
-    #: A `Board`.
-    SET_BOARD = -54, Level.SAFETY
+    NOTE = -53, Level.ONE_ENGINE  # bytes for the other members, of no effect on the state
+    SET_BOARD = -54, Level.SAFETY  # a `Board`
 
     # A tenant's move. The record of each MOVE_ is a `moves.commands.Step`.
     #: At the source: `generation` is the present one, `number` the next; the peer is the target.
     MOVE_FREEZE = -60, Level.TENANT_MOVES
-    #: At the source: the abort.
-    MOVE_THAW = -61, Level.TENANT_MOVES
-    #: At the source: the point of no return. `payload` is the checksum.
-    MOVE_RELEASE = -62, Level.TENANT_MOVES
+    MOVE_THAW = -61, Level.TENANT_MOVES  # at the source: the abort
+    MOVE_RELEASE = -62, Level.TENANT_MOVES  # at the source: the point of no return. `payload` is the checksum
     #: At the target: `generation` is the new one, `number` the znodes to come; the peer is the source.
     MOVE_RECEIVE = -63, Level.TENANT_MOVES
-    #: At the target: `number` is the place of the first item in `payload`.
-    MOVE_LOAD = -64, Level.TENANT_MOVES
-    #: At the target: the tenant becomes writable.
-    MOVE_ACTIVATE = -65, Level.TENANT_MOVES
-    #: At either: remove the paths in `payload`, or end the move if nothing is left.
-    MOVE_PURGE = -66, Level.TENANT_MOVES
-    #: At a cluster that the tenant left: its name is free again.
-    MOVE_FORGET = -67, Level.TENANT_MOVES
-    #: The ids of sessions that are to time out, each a long.
-    END_SESSIONS = -68, Level.TENANT_MOVES
+    MOVE_LOAD = -64, Level.TENANT_MOVES  # at the target: `number` is the place of the first item in `payload`
+    MOVE_ACTIVATE = -65, Level.TENANT_MOVES  # at the target: the tenant becomes writable
+    MOVE_PURGE = -66, Level.TENANT_MOVES  # at either: remove the paths in `payload`, or end the move if nothing is left
+    MOVE_FORGET = -67, Level.TENANT_MOVES  # at a cluster that the tenant left: its name is free again
+    END_SESSIONS = -68, Level.TENANT_MOVES  # the ids of sessions that are to time out, each a long
 
-    #: An `Alarm`: ustring subject, long log index, long time_ms.
-    RAISE_ALARM = -70, Level.SAFETY
-    #: A vector of alarms.
-    CLEAR_ALARMS = -71, Level.SAFETY
+    RAISE_ALARM = -70, Level.SAFETY  # an `Alarm`: ustring subject, long log index, long time_ms
+    CLEAR_ALARMS = -71, Level.SAFETY  # a vector of alarms
     #: long term, then pairs of byte member number, long bytes that this voter has for the tree.
     SET_MEMORY = -80, Level.HEALING
 

@@ -16,14 +16,7 @@ from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
-from znoded.tree.znode import (
-    BEFORE_CHILD_FIELDS,
-    CHILD_FIELDS,
-    EMPTY_NODE_BYTES,
-    INT32_MAX,
-    NO_OWNER,
-    next_count,
-)
+from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, EMPTY_NODE_BYTES, INT32_MAX, NO_OWNER, next_count
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session

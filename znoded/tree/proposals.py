@@ -7,19 +7,13 @@ from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_long, encode_ustring
-from znoded.tree.commands import (
-    ATTACH,
-    EXPIRY_SEQUENCE,
-    HEAD,
-    Command,
-    encode_command,
-)
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, Command, encode_command
 from znoded.tree.keyspace import UNSET
 from znoded.tree.options import TreeOptions
 
 
 def new_session(time_ms: int, session: int, attach: int, timeout_ms: int, password: bytes | None) -> bytes:
-    """Create the session `session`. `password` is 16 bytes, or None: the one that the cell's secret makes."""
+    """Create the session `session`. `password` is 16 bytes, or None: the one that the cluster's secret makes."""
     record = encode_int(timeout_ms) + encode_buffer(password)
     return encode_command(time_ms, session, attach, 0, Op.CREATE_SESSION, b"", record)
 
@@ -51,7 +45,7 @@ def sweep_node(time_ms: int, path: bytes, mzxid: int, pzxid: int) -> bytes:
 
 
 def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, level: int = Level.BASE) -> bytes:
-    """Begin a leader's term, with its options and level. `cell_secret` becomes the cell's if it has none yet."""
+    """Begin a leader's term, with its options and level. `cell_secret` becomes the cluster's if it has none yet."""
     record = encode_long(term) + encode_buffer(cell_secret) + encode_buffer(options.encode(level))
     if level >= Level.ONE_ENGINE:
         limit_bytes = UNSET if options.keyspace_bytes is None else options.keyspace_bytes

@@ -1,4 +1,4 @@
-"""The command NEW_TERM: a leader puts its term, its options and the cell's feature level in force."""
+"""The command NEW_TERM: a leader puts its term, its options and the cluster's feature level in force."""
 
 from __future__ import annotations
 

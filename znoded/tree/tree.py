@@ -32,15 +32,7 @@ from znoded.tree.acl import (
     allowed,
 )
 from znoded.tree.child_lists import ChildLists
-from znoded.tree.commands import (
-    ATTACH,
-    EXPIRY_SEQUENCE,
-    HEAD,
-    HEAD_BYTES,
-    TXN,
-    Command,
-    IdentityCache,
-)
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, TXN, Command, IdentityCache
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
 from znoded.tree.history.authors import UNKNOWN, Cause, encode_author, without_secrets
