@@ -25,8 +25,7 @@ from znoded.tree.delete import RESERVED
 from znoded.tree.migration import commands as migration_ops
 from znoded.tree.migration import pieces
 from znoded.tree.migration.apply import apply_unheard
-from znoded.tree.migration.board import Board
-from znoded.tree.migration.state import ELSEWHERE, Phase
+from znoded.tree.migration.state import ELSEWHERE, Board, Phase
 from znoded.tree.moves import commands as move_ops
 from znoded.tree.moves.copy import Manifest, purge_batch
 from znoded.tree.moves.state import Phase as MovePhase

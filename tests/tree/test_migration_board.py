@@ -7,8 +7,7 @@ import pytest
 from tests.tree.following import Following
 from tests.tree.world import START_MS
 from znoded.tree.migration import commands
-from znoded.tree.migration.board import Board
-from znoded.tree.migration.state import Migration, Phase
+from znoded.tree.migration.state import Board, Migration, Phase
 
 
 @pytest.fixture

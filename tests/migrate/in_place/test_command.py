@@ -31,7 +31,7 @@ from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Action, Cluster, Step, next_step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.tree.migration.board import Board
+from znoded.tree.migration.state import Board
 
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 

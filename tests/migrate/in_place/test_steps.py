@@ -17,7 +17,7 @@ from znoded.migrate.in_place.steps import (
     freeze_of,
     next_step,
 )
-from znoded.tree.migration.board import Board
+from znoded.tree.migration.state import Board
 
 MODES = {1: "leader", 2: "follower", 3: "observer"}
 MOVED = {"zookeeper": Listens.PRIVATE, "has_ports": True, "is_edited": True, "is_original": False}

@@ -25,9 +25,8 @@ from znoded.migrate.live.control import DIGEST_CHECK_S, StepRefused
 from znoded.migrate.live.packets import Kind
 from znoded.migrate.live.routes import Migration
 from znoded.migrate.live.status import GUESSABLE
-from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import set_board
-from znoded.tree.migration.state import Phase
+from znoded.tree.migration.state import Board, Phase
 from znoded.tree.sessions import zookeeper_password
 from znoded.tree.txn_records import TxnRequest
 

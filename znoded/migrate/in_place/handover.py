@@ -21,9 +21,8 @@ from znoded.migrate.live.routes import refusals
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.server.availability import Availability
-from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import set_board
-from znoded.tree.migration.state import Phase
+from znoded.tree.migration.state import Board, Phase
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files

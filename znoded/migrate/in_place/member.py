@@ -28,7 +28,7 @@ from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.processes import Process, arguments_of, ends_with_terminal, member_pid
 from znoded.migrate.in_place.steps import Cluster
 from znoded.migrate.in_place.work_dir import Mark, WorkDir, write_file
-from znoded.tree.migration.board import Board
+from znoded.tree.migration.state import Board
 from znoded.zab_raft.storage.files import Files
 
 

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum, auto
 
-from znoded.tree.migration.board import Board
+from znoded.tree.migration.state import Board
 
 #: What `srvr` calls a server that is in the quorum.
 SERVING_MODES = ("leader", "follower", "observer")

@@ -23,11 +23,10 @@ from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, Comm
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands as ops
 from znoded.tree.migration.begin import UNBORN_ZXID, freeze
-from znoded.tree.migration.board import Board
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.phases import Listener, NoListener, diverge, drop_clients, end_link, show_config, take_over
 from znoded.tree.migration.pieces import load_piece
-from znoded.tree.migration.state import ELSEWHERE, HELD_BYTES_LIMIT, Migration, Phase
+from znoded.tree.migration.state import ELSEWHERE, HELD_BYTES_LIMIT, Board, Migration, Phase
 from znoded.tree.migration.txns import Mismatch, apply_txn
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import attach_session, split_id

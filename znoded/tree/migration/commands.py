@@ -7,8 +7,7 @@ from typing import NamedTuple
 
 from znoded.jute.primitives import Reader, encode_boolean, encode_buffer, encode_long
 from znoded.tree.commands import Command, encode_command
-from znoded.tree.migration.board import Board
-from znoded.tree.migration.state import Phase
+from znoded.tree.migration.state import Board, Phase
 
 OPS = tuple(op for op in Command if Command.SET_BOARD <= op <= Command.MIGRATION_BEGIN)
 LINK_COUNT_BITS = 32

@@ -9,12 +9,12 @@ FOLLOWING --cutover--> OWN --finish--> no migration
 from __future__ import annotations
 
 import struct
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
 from znoded.jute.primitives import Reader, encode_buffer, encode_long, encode_vector
 from znoded.tree.commands import HEAD
-from znoded.tree.migration.board import Board
 
 #: As a session's sequence: its client is not known to be at the cell. It cannot write until it reconnects here.
 ELSEWHERE = -1
@@ -22,6 +22,8 @@ ELSEWHERE = -1
 HELD_BYTES_LIMIT = 16 << 20
 
 _FIXED = struct.Struct(">Bqq????qq?qqq")
+_BOARD = struct.Struct(">q??q")
+_STAGE = struct.Struct(">qB")
 
 
 class Phase(IntEnum):
@@ -31,6 +33,34 @@ class Phase(IntEnum):
     OWN = 2
     FROZEN = 3
     DIVERGED = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Board:
+    """What the machines of `znoded migrate run` agree on: how far each has come, and whose turn it is.
+
+    Machines are named by their ZooKeeper server ids. A board replaces only the one of the version before it.
+    """
+
+    version: int = 0
+    #: While it is set, a cutover needs `--force`: ZooKeeper may be getting its ports back.
+    is_undoing: bool = False
+    #: The machine that may restart its ZooKeeper server.
+    turn: int | None = None
+    #: The values are opaque here.
+    stages: Mapping[int, int] = field(default_factory=dict)
+
+    def encode(self) -> bytes:
+        """For the command SET_BOARD and for the checkpoint. Raises struct.error if a field is out of range."""
+        fixed = _BOARD.pack(self.version, self.is_undoing, self.turn is not None, self.turn or 0)
+        return fixed + encode_vector(sorted(self.stages.items()), lambda each: _STAGE.pack(*each))
+
+    @classmethod
+    def decode(cls, reader: Reader) -> Board:
+        """Raises JuteError."""
+        version, is_undoing, has_turn, turn = reader.unpack(_BOARD)
+        stages = [reader.unpack(_STAGE) for _ in range(reader.int())]
+        return cls(version, is_undoing, turn if has_turn else None, {each[0]: each[1] for each in stages})
 
 
 @dataclass(slots=True)
