@@ -528,7 +528,7 @@ MUTANTS = [
     Mutant(
         "window-has-no-limit",
         "inflights.py",
-        "        return len(self._batches) >= self._most_batches or self.bytes >= self._most_bytes\n",
+        "        return len(self._batches) >= self._max_batches or self.bytes >= self._max_bytes\n",
         "        return False\n",
     ),
     Mutant(

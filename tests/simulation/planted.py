@@ -40,6 +40,7 @@ from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.tree import Tree
 from znoded.watches.catch_up import catch_up
 from znoded.zab_raft.core.messages import HardState
+from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
@@ -70,7 +71,7 @@ def _acknowledged_before_it_is_durable() -> list[Plant]:
     def change(take: Any) -> Any:
         def early(loop: Any, node: Any, ready: Any) -> None:
             for message in ready.messages_after_sync:
-                loop._send(message)
+                loop._peers.send(message.to, FrameKind.RAFT, message)  # past the replica's own invariants
             take(loop, node, ready)
 
         return early

@@ -188,7 +188,16 @@ class SnapshotStreams:
         dialler = copy(admission._dialler)
         dialler._connect = lambda _address, factory: self._connect(number, factory)
         dial = partial(dialler.dial, Purpose.SNAPSHOT, message.to, number, f"127.0.0.1:{2000 + number}")
-        stream = SnapshotStream(admission._reactor, self._pool, dial, message, source, 0, admission, admission._random)
+        stream = SnapshotStream(
+            admission._reactor,
+            self._pool,
+            dial,
+            message=message,
+            source=source,
+            bytes_per_second=0,
+            events=admission,
+            random=admission._random,
+        )
         admission._streams[message.to] = stream
         self._sources.append(source)
         stream.start()

@@ -49,7 +49,13 @@ class Member:
 
     def _new_node(self) -> Node:
         stored = StoredLog(self.snapshot, self.entries)
-        return Node(self.id, stored, self.hard_state, lambda below: min(self.random_number, below - 1), self._options)
+        return Node(
+            self.id,
+            stored,
+            self.hard_state,
+            random_below=lambda below: min(self.random_number, below - 1),
+            options=self._options,
+        )
 
     def pump(self) -> None:
         """Do what the node wants done."""

@@ -129,8 +129,8 @@ class Simulation:
             member.id,
             StoredLog(disk.snapshot, disk.entries),
             disk.hard_state,
-            random.Random(self.chance.random()).randrange,
-            self.options,
+            random_below=random.Random(self.chance.random()).randrange,
+            options=self.options,
         )
         self.history.started(member)
         self._schedule_tick(member)

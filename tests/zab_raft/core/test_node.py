@@ -31,7 +31,7 @@ def command(index: int, term: int) -> Entry:
 
 
 def new_node(entries: tuple[Entry, ...] = (), hard_state: HardState | None = None) -> Node:
-    return Node(2, StoredLog(Snapshot(0, 0, THREE), entries), hard_state or HardState(), lambda _below: 0)
+    return Node(2, StoredLog(Snapshot(0, 0, THREE), entries), hard_state or HardState(), random_below=lambda _below: 0)
 
 
 def append(sender: int, term: int, previous: tuple[int, int], *entries: Entry, commit: int = 0) -> AppendRequest:

@@ -30,12 +30,14 @@ def discard_log(cell: Cell, number: int) -> None:
     old = member.node
     floor = LogEnd(old.raft.log.last_term, old.last_index)
     member.snapshot, member.entries = Snapshot(0, 0, Configuration()), []
-    member.node = Node(number, StoredLog(member.snapshot), HardState(old.term, old.raft.vote), lambda _: 0, floor=floor)
+    member.node = Node(
+        number, StoredLog(member.snapshot), HardState(old.term, old.raft.vote), random_below=lambda _: 0, floor=floor
+    )
 
 
 def repaired(floor: LogEnd) -> Node:
     """It has a snapshot already, which ends below the floor."""
-    return Node(2, StoredLog(Snapshot(3, 1, THREE)), HardState(2), lambda _: 0, floor=floor)
+    return Node(2, StoredLog(Snapshot(3, 1, THREE)), HardState(2), random_below=lambda _: 0, floor=floor)
 
 
 def test_entries_behind_a_snapshot_are_acknowledged_only_when_they_are_durable() -> None:

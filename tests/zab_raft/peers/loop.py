@@ -136,11 +136,11 @@ class Member:
             loop.reactor,
             f"tcp:{port}:interface=127.0.0.1",
             "",
-            identity,
-            str(path),
-            self.handler,
-            secret,
-            lambda: 0.5,
+            identity=identity,
+            directory=str(path),
+            handler=self.handler,
+            secret=secret,
+            random=lambda: 0.5,
             **options,
         )
         loop.result_of(self.peers.start())

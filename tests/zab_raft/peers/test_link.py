@@ -70,7 +70,13 @@ class Bench:
         self.events = Events()
         dialler: Any = self.dialler
         self.link = Link(
-            dialler, 7, 2, address, self.events, random, RateLimitedLog.about(Logger(), Clock(), "links", 6)
+            dialler,
+            7,
+            2,
+            address=address,
+            events=self.events,
+            random=random,
+            log=RateLimitedLog.about(Logger(), Clock(), "links", 6),
         )
         self.link.start()
 

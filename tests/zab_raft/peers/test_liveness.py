@@ -62,7 +62,15 @@ class Relay:
             (directory := path / str(number)).mkdir()
             identity = Identity(CELL, number, number, incarnation_of(number))
             self.peers[number] = Peers(
-                self.clock, "", "", identity, str(directory), handler, b"", lambda: 0.5, connect=self.connect
+                self.clock,
+                "",
+                "",
+                identity=identity,
+                directory=str(directory),
+                handler=handler,
+                secret=b"",
+                random=lambda: 0.5,
+                connect=self.connect,
             )
         self.peers[2].levels.supported = level
         self.beats, self.forwards = 0, []

@@ -177,7 +177,7 @@ def test_a_newer_member_that_leaves_is_not_dialled_any_more(loop: Loop, member: 
         ({"cell": bytes(16)[:-1] + b"\1"}, f"member 1 to cluster {CELL.hex()}"),
         ({"raft_id": 1}, "answered, but raft id 2 was expected"),
         ({"raft_id": 3}, "answered, but raft id 2 was expected"),
-        ({"cell": NO_CELL}, "member 2 is not in a cell yet"),
+        ({"cell": NO_CELL}, "member 2 has not joined a cluster yet"),
     ],
 )
 def test_who_does_not_belong_is_refused_with_one_line_a_side(

@@ -34,7 +34,7 @@ class NoGuests:
 
 def test_a_slow_handshake_is_cut_off(tmp_path: Path) -> None:
     clock = Clock()
-    gate = Gate(OWN, "", b"", Incarnations(str(tmp_path)))
+    gate = Gate(OWN, "", b"", incarnations=Incarnations(str(tmp_path)))
     acceptor = Acceptor(clock, gate, RefusalLog(clock.seconds), NoGuests(), bytes)
     address = IPv4Address("TCP", "10.0.0.9", 4711)
     connection: Any = acceptor.buildProtocol(address)

@@ -54,7 +54,16 @@ class RunningMember:
 
     def _make_peers(self, identity: Identity, path: str, handler: PeerHandler, _proxies: None) -> Peers:
         listen = f"tcp:{self._port}:interface=127.0.0.1"
-        return Peers(reactor, listen, self._address, identity, path, handler, SECRET, random.random)
+        return Peers(
+            reactor,
+            listen,
+            self._address,
+            identity=identity,
+            directory=path,
+            handler=handler,
+            secret=SECRET,
+            random=random.random,
+        )
 
     def propose(self, count: int, size_bytes: int = 0) -> list[bytes]:
         commands = []

@@ -51,7 +51,7 @@ def proxy_acceptor(reactor: Reactor, config: Config, feed: Proxies) -> Acceptor:
     if tls := config.cell.tls:
         hosts = {number: member.peer for number, member in config.cell.members.items()}
         pinning = Pinning(hosts, tls.verify_hosts, tls.verify_incoming_hosts)
-    gate = Gate(NOBODY, "", b"", guests, pinning=pinning, proxy_door=proxy_door(config, feed))
+    gate = Gate(NOBODY, "", b"", incarnations=guests, pinning=pinning, proxy_door=proxy_door(config, feed))
     return Acceptor(reactor, gate, RefusalLog(reactor.seconds), guests, os.urandom)
 
 

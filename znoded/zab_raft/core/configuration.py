@@ -59,7 +59,7 @@ class Configuration:
             (self.deciders & self.learners, "both voter and learner"),
             (self.learners_next - self.outgoing, "to become learners and no outgoing voters"),
             (self.learners_next & self.voters, "to become learners and incoming voters"),
-            ({member for member in self.members if not 0 < member <= self.highest_id}, "not ids of this cell"),
+            ({member for member in self.members if not 0 < member <= self.highest_id}, "not ids of this cluster"),
         )
         for members, fault in wrong:
             if members:

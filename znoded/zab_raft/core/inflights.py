@@ -1,4 +1,4 @@
-"""What was handed out and not given back yet, bounded by count and by bytes."""
+"""A flow-control window: the batches of entries that are in flight, bounded by count and by bytes."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from znoded.zab_raft.core.errors import InvariantBroken
 class Inflights:
     """Batches on their way, each known by the index of its last entry, which only grows.
 
-    `full` once there are `most_batches` of them or they have `most_bytes` together: the last one may exceed the bytes.
+    `full` once there are `max_batches` of them or they have `max_bytes` together: the last one may exceed the bytes.
     """
 
-    def __init__(self, most_batches: int, most_bytes: int) -> None:
+    def __init__(self, max_batches: int, max_bytes: int) -> None:
         self.bytes = 0
-        self._most_batches = most_batches
-        self._most_bytes = most_bytes
+        self._max_batches = max_batches
+        self._max_bytes = max_bytes
         self._batches: deque[tuple[int, int]] = deque()
 
     def __len__(self) -> int:
@@ -24,7 +24,7 @@ class Inflights:
 
     @property
     def full(self) -> bool:
-        return len(self._batches) >= self._most_batches or self.bytes >= self._most_bytes
+        return len(self._batches) >= self._max_batches or self.bytes >= self._max_bytes
 
     def add(self, last_index: int, size_bytes: int) -> None:
         if self._batches and last_index <= self._batches[-1][0]:
@@ -33,7 +33,7 @@ class Inflights:
         self.bytes += size_bytes
 
     def free_to(self, index: int) -> None:
-        """Give back the batches whose last index is at or before `index`."""
+        """Free the batches whose last index is at or before `index`."""
         while self._batches and self._batches[0][0] <= index:
             self.bytes -= self._batches.popleft()[1]
 

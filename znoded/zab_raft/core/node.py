@@ -102,13 +102,21 @@ class Node:
         member: int,
         stored: StoredLog,
         hard_state: HardState,
+        *,
         random_below: Callable[[int], int],
         options: Options | None = None,
-        *,
         floor: LogEnd = NO_FLOOR,
         partner: Partner | None = None,
     ) -> None:
-        self.raft = Raft(member, stored, hard_state, options or Options(), random_below, floor=floor, partner=partner)
+        self.raft = Raft(
+            member,
+            stored,
+            hard_state,
+            options=options or Options(),
+            random_below=random_below,
+            floor=floor,
+            partner=partner,
+        )
         #: While the driver sets this, no Ready has committed entries.
         self.holds_committed = False
         self._stored_vote = hard_state.term, hard_state.vote

@@ -62,9 +62,9 @@ class Raft:
         member: int,
         stored: StoredLog,
         hard_state: HardState,
+        *,
         options: Options,
         random_below: Callable[[int], int],
-        *,
         floor: LogEnd,
         partner: Partner | None,
     ) -> None:

@@ -12,7 +12,7 @@ from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import ProxyDoor
 
-#: How the reason ends why a blank member, which asks for its cell itself, is refused where a member belongs.
+#: Ends the refusal of a blank member. Peers of every release match this text, so only the log rewords it.
 NOT_IN_A_CELL_YET = "is not in a cell yet"
 #: How the verdict ends that makes a removed member rejoin. The dialler acts on this text, so it must not change.
 ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
@@ -43,8 +43,8 @@ class Gate:
         identity: Identity,
         address: str,
         secret: SupportsBytes,
-        incarnations: KnownIncarnations,
         *,
+        incarnations: KnownIncarnations,
         pinning: Pinning | None = None,
         proxy_door: ProxyDoor | None = None,
         on_abandoned: Callable[[str], object] = lambda reason: None,

@@ -42,6 +42,7 @@ class Link:
         dialler: LaneDialler,
         raft_id: int,
         number: int,
+        *,
         address: str,
         events: LinkEvents,
         random: Callable[[], float],

@@ -37,11 +37,11 @@ class OwnLineQuery:
     """Asks the others in turn. `answered` fires with a line, or with "" if the cluster exists already."""
 
     def __init__(self, dialler: Dialler, configured: Mapping[int, Listing]) -> None:
+        self._step: Deferred[Any] = Deferred()
         self.answered: Deferred[str] = Deferred(lambda _: self._step.cancel())
         self._dialler = dialler
         own = dialler.gate.identity.number
         self._others = [(number, each.address) for number, each in configured.items() if number != own]
-        self._step: Deferred[Any] = Deferred()
         self._asked = 0
 
     def start(self) -> None:

@@ -140,12 +140,12 @@ class Peers:
         reactor: Reactor,
         listen: str,
         address: str,
+        *,
         identity: Identity,
         directory: str,
         handler: PeerHandler,
         secret: SupportsBytes,
         random: Callable[[], float],
-        *,
         tls: Tls | None = None,
         election_s: float = 1.0,
         snapshot_bytes_per_second: int = 0,
@@ -184,7 +184,7 @@ class Peers:
             identity,
             address,
             secret,
-            self.incarnations,
+            incarnations=self.incarnations,
             pinning=pinning,
             proxy_door=proxy_door,
             on_abandoned=lambda reason: reactor.callLater(0, self._abandoned, reason),
@@ -365,11 +365,11 @@ class Peers:
             self._reactor,
             self._sending_pool,
             partial(self._dialler.dial, Purpose.SNAPSHOT, raft_id, link.number, link.dialled),
-            message,
-            source,
-            self._snapshot_bytes_per_second,
-            self,
-            self._random,
+            message=message,
+            source=source,
+            bytes_per_second=self._snapshot_bytes_per_second,
+            events=self,
+            random=self._random,
         )
         self._streams[raft_id] = stream
         stream.start()
@@ -577,7 +577,16 @@ class Peers:
         listing = self._configured.get(number)
         link_log = RateLimitedLog.about(log, self._reactor, f"the link to member {number}", LOG_LINES_PER_MINUTE)
         dialler = LaneDialler(self._dialler, raft_id, number, self._election_s, link_log)
-        link = Link(dialler, raft_id, number, address, self, self._random, link_log, listing.address if listing else "")
+        link = Link(
+            dialler,
+            raft_id,
+            number,
+            address=address,
+            events=self,
+            random=self._random,
+            log=link_log,
+            configured=listing.address if listing else "",
+        )
         self._links[raft_id] = link
         link.start()
         if connection := self._incoming.get(raft_id):

@@ -23,10 +23,11 @@ class RefusalLog:
 
     def add(self, host: str, where: str, reason: str) -> None:
         """A connection with `where`, an address on `host`, was refused by either side."""
-        # In each first start of a cell: who is in it dials members that are about to hear of it.
+        # Usual at a bootstrap: the first member dials the others before they have joined.
         is_expected = reason.endswith(NOT_IN_A_CELL_YET)
         if self._limit.admit((host, reason), is_counted=not is_expected):
             level = LogLevel.info if is_expected else LogLevel.warn
+            reason = reason.replace(NOT_IN_A_CELL_YET, "has not joined a cluster yet")
             log.emit(level, "peer connection with {where} refused: {reason}", where=where, reason=printable(reason))
 
 

@@ -134,6 +134,7 @@ class SnapshotStream:
         reactor: Reactor,
         pool: ThreadPool,
         dial: Callable[[], Deferred[Dialled]],
+        *,
         message: InstallSnapshot,
         source: SnapshotSource,
         bytes_per_second: int,

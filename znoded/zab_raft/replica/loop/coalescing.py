@@ -1,4 +1,4 @@
-"""A short wait for a crowd of clients that were just answered, so that what they ask next is done for all at once.
+"""Coalescing: a short wait for many clients that were just answered, so that their next requests share a batch.
 
 Where one batch is under way while the next collects, clients that ask again when they are answered fall into groups
 that take turns, and each group pays for a whole batch. Databases delay their group commit for the same reason.
@@ -11,7 +11,7 @@ from typing import Any
 
 from znoded.net.reactor.interface import Reactor
 
-#: The share of a crowd that is waited for; the last ones would hold up all others.
+#: The share of the clients that is waited for; the last ones would hold up all others.
 EXPECTED_SHARE = 7 / 8
 
 
@@ -37,25 +37,30 @@ class BatchWindow:
     """Says whether enough requests have come for the next batch."""
 
     def __init__(
-        self, reactor: Reactor, least: int, most: int, patience_per_request_s: float, gave_up: Callable[[], None]
+        self,
+        reactor: Reactor,
+        min_count: int,
+        max_count: int,
+        timeout_per_request_s: float,
+        gave_up: Callable[[], None],
     ) -> None:
-        """Fewer than `least` requests are no crowd, and no more than `most` are waited for.
+        """The window waits for at least `min_count` requests or not at all, and for at most `max_count`.
 
         `gave_up` is called when they did not come in time.
         """
         self._reactor = reactor
-        self._least = least
-        self._most = most
-        self._patience_per_request_s = patience_per_request_s
+        self._min_count = min_count
+        self._max_count = max_count
+        self._timeout_per_request_s = timeout_per_request_s
         self._gave_up = gave_up
         self._expected = 0
         self._timer: Any = None
 
     def expect(self, count: int) -> None:
         """So many requests are answered just now, or wait already. A wait that has begun does not become longer."""
-        if count >= self._least and not self._expected:
-            self._expected = min(int(count * EXPECTED_SHARE), self._most)
-            self._timer = self._reactor.callLater(self._expected * self._patience_per_request_s, self._give_up)
+        if count >= self._min_count and not self._expected:
+            self._expected = min(int(count * EXPECTED_SHARE), self._max_count)
+            self._timer = self._reactor.callLater(self._expected * self._timeout_per_request_s, self._give_up)
 
     def has_come(self, waiting: int) -> bool:
         """Whether no more are expected than the `waiting` ones; that ends the wait."""

@@ -1,7 +1,7 @@
-"""When a leader proposes what waits: each batch costs every member a sync and several messages, whatever is in it.
+"""Group commit: when a leader proposes what waits. Each batch costs every member an fsync and several messages.
 
-A busy leader gathers while much is under way (Nagle's rule, RFC 896), and behind the commit of a crowd's writes for a
-moment more. One that is not busy and expects no crowd lets nothing wait.
+A busy leader collects proposals while many entries are uncommitted (Nagle's rule, RFC 896), and for a moment after the
+commit of a large batch, whose clients will write again. Otherwise it delays nothing.
 
 A leader without other members pays one fsync for a batch and no message. It waits for nobody: what arrives during one
 fsync is the next batch.
@@ -17,16 +17,16 @@ from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 
 #: A leader with so many entries that are not committed is busy.
 BUSY_ENTRIES = 8
-#: So many are worth a batch of their own, whatever else is under way or expected.
+#: A batch of this many commands is proposed at once.
 FULL_BATCH_COMMANDS = 128
-#: So many, of different clients and just committed, or waiting, are a crowd.
+#: A batch is large from this many commands on. Only after a large one does the leader wait for more.
 CROWD_COMMANDS = 32
 #: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
 TIMEOUT_PER_WRITE_S = 100e-6
 
 
 class GroupCommit:
-    """Of one member, whether it leads or not. `wake` is called when a wait is over that no commit or proposal ended.
+    """Decides when the next batch is proposed. `wake` is called when a wait times out.
 
     Unless `delays` are on, a leader with other members lets nothing wait.
     """
@@ -41,7 +41,7 @@ class GroupCommit:
     def is_over(self, waiting: int, batch_clients: int) -> bool:
         """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn.
 
-        Of each client of the last batch one write is expected: the burst of a single one is no crowd.
+        One write is expected of each client of the last batch, so one client's burst causes no wait.
         """
         node = self._node
         if not waiting and batch_clients < CROWD_COMMANDS:

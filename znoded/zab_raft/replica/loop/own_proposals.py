@@ -1,4 +1,4 @@
-"""What was proposed at this member and is not applied yet: it is kept until it is, whoever leads meanwhile."""
+"""This member's pending proposals: each is kept until it is applied, whoever leads meanwhile."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 
-#: The leader has about so much that is not applied yet. The way there holds more, or all that waited for a leader would
-#: break the connection as soon as there is one, again and again.
+#: Bounds the unapplied proposals that the leader was given. It is below the link's buffer, or the proposals that waited
+#: for a leader would break each new connection to it.
 GIVEN_BYTES_LIMIT = 16 << 20
 
 
@@ -111,7 +111,7 @@ class OwnProposals:
         self._forget(done)
 
     def _forget(self, count: int) -> None:
-        """The first ones are done. Those of them that this leader was not given, an earlier leader had."""
+        """Drop the first `count` proposals, which are applied. An earlier leader may have committed some of them."""
         proposals = self._proposals
         given = len(proposals) - self.to_give
         size_bytes = sum(map(len, proposals[:count]))

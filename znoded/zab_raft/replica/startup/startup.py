@@ -232,8 +232,8 @@ class Startup:
             directory.identity.raft_id,
             stored,
             recovery.hard_state,
-            self._random_below,
-            options.core,
+            random_below=self._random_below,
+            options=options.core,
             floor=floor,
             partner=partner,
         )
