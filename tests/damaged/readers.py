@@ -49,7 +49,7 @@ from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.snapshot_wire import Part, encode_part
 from znoded.zab_raft.replica.checkpoints import archive
-from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.storage import increment, segment
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import Origin
@@ -87,7 +87,7 @@ def archive_of(head, bodies):
 def _ours(folder):
     generator = Generator(1)
     commands = generator.generate(25)
-    changes = {**generator.tree.take_changes(), **CellState.founding(Membership()).changes()}
+    changes = {**generator.tree.take_changes(), **ClusterState.founding(Membership()).changes()}
     write_seed(str(folder / "seed"), changes, Origin.RESTORE, loose_tables=LOOSE_TABLES)
     with closing(Checkpoint(str(folder / "seed" / "state"))) as store:
         writer = archive.ArchiveWriter(store.source(), archive.Header(1, 1, 1, "today", "1", True))

@@ -40,8 +40,8 @@ class FollowingReplica(HandReplica):
         self.asked: list[Callable[[bool], None]] = []
 
     @property
-    def roster(self) -> Any:
-        return self.application.membership.roster
+    def membership(self) -> Any:
+        return self.application.planner.membership
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
         self.asked.append(then)

@@ -15,7 +15,7 @@ from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import ConnectRequest
 from znoded.jute.stat import STAT
-from znoded.member.membership import configured_roster
+from znoded.member.membership import configured_membership
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
@@ -283,7 +283,7 @@ def counters(house: FollowersHouse) -> dict[str, int | float | str]:
 
 
 def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None:
-    house.member.backend.application.membership.bootstrap(configured_roster(house.member.config))
+    house.member.backend.application.planner.bootstrap(configured_membership(house.member.config))
     assert counters(house).items() >= {"peer_state": "following - broadcast", "quorum_size": 3}.items()
     assert "leader_uptime" not in counters(house)
     house.replica.reaches_leader = False
@@ -291,7 +291,7 @@ def test_a_follower_tells_whether_it_has_a_leader(house: FollowersHouse) -> None
 
 
 def test_a_leader_tells_since_when_and_how_large_its_proposals_were(house: FollowersHouse, client: Client) -> None:
-    house.member.backend.application.membership.bootstrap(configured_roster(house.member.config))
+    house.member.backend.application.planner.bootstrap(configured_membership(house.member.config))
     house.replica.leads, house.replica.mode = True, "leader"
     house.member.backend.application.leader.lead(2)
     for _ in range(5):

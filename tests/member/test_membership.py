@@ -16,10 +16,10 @@ from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
 from znoded.member.membership import (
     TreeMembership,
-    configured_roster,
+    configured_membership,
     plan_change,
     refused_change,
-    roster_command,
+    show_membership_command,
     told_members,
 )
 from znoded.tree.commands import encode_command, encode_identities
@@ -43,15 +43,15 @@ OBSERVER = b"server.9=127.0.0.1:1:2:observer;127.0.0.1:3"
 class Cell:
     """A leader's tree, and the session of a client."""
 
-    def __init__(self, roster: Membership = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
+    def __init__(self, membership: Membership = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
         self.house = World(options)
-        self.house.tree.roster = roster.encode()
-        assert self.house.apply(roster_command(self.house.tree, self.house.now_ms)) == (0, b"")
+        self.house.tree.roster = membership.encode()
+        assert self.house.apply(show_membership_command(self.house.tree, self.house.now_ms)) == (0, b"")
         self.client: Client = self.house.session(0x100, SUPER)
-        self.configuration: Configuration = roster.configuration
+        self.configuration: Configuration = membership.configuration
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         return Membership.decode(self.house.tree.roster)
 
     def plan(
@@ -100,7 +100,7 @@ def test_an_observer_joins_and_leaves(cell: Cell) -> None:
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 4),)
     assert cell.house.apply(plan.context)[0] == ErrorCode.OK
     assert cell.lines() == [*before, OBSERVER.decode(), f"version={cell.house.tree.zxid:x}"]
-    assert cell.roster.raft_id(9) == 4
+    assert cell.membership.raft_id(9) == 4
     cell.configuration = Configuration.of([1, 2, 3], [4])
     plan = cell.plan(None, b"9")
     assert isinstance(plan, ConfChange)
@@ -173,7 +173,7 @@ def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 2), Step(StepKind.ADD_LEARNER, 3))
     assert cell.house.apply(plan.context)[0] == ErrorCode.OK
     assert [line.split(":")[-2].partition(";")[0] for line in cell.lines()[:-1]] == ["participant"] * 3
-    cell.configuration = cell.roster.configuration
+    cell.configuration = cell.membership.configuration
     assert cell.reconfig(None, b"2,3") == ErrorCode.OK
 
 
@@ -260,16 +260,16 @@ def test_a_cell_begins_with_the_configured_members() -> None:
             }
         }
     )
-    roster = configured_roster(config)
-    assert roster == Membership.founding([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
-    table = founding_table(roster)
+    membership = configured_membership(config)
+    assert membership == Membership.founding([Member(1, "a:2888", "a:2181"), Member(2, "b:2888", "", Role.LEARNER)])
+    table = founding_table(membership)
     assert table.voters == {1}
     assert table.addresses == {1: "a:2888", 2: "b:2888"}
-    assert table.digest == founding_table(configured_roster(config)).digest
+    assert table.digest == founding_table(configured_membership(config)).digest
     assert table.digest != founding_table(THREE).digest
 
 
-def test_the_roster_is_decoded_when_the_tree_has_another(cell: Cell) -> None:
+def test_the_membership_is_decoded_when_the_tree_has_another(cell: Cell) -> None:
     known = TreeMembership(cell.house.tree)
     assert known.current == THREE
     assert known.current is known.current
@@ -284,7 +284,7 @@ def test_only_an_operator_changes_the_members_while_reconfig_is_off() -> None:
     assert cell.reconfig(OBSERVER) == ErrorCode.RECONFIG_DISABLED
     cell.house.tree.acls.pop(b"/zookeeper/config")  # the test's identity is not the superuser too
     assert cell.reconfig(OBSERVER.partition(b";")[0], identity=BY_TOKEN) == ErrorCode.OK
-    assert cell.roster.by_number[9].client == ""
+    assert cell.membership.by_number[9].client == ""
 
 
 @pytest.mark.parametrize("line", [b"server.0=a:1:2;3", b"server.4=shop_zk_4:1:2;3"])
@@ -293,4 +293,4 @@ def test_number_zero_and_underscores_wait_until_all_members_are_upgraded(cell: C
     assert cell.reconfig(line) == ErrorCode.BAD_ARGUMENTS
     cell.house.tree.level = Level.ONE_ENGINE
     assert cell.reconfig(line) == ErrorCode.OK
-    assert len(cell.roster.members) == 4
+    assert len(cell.membership.members) == 4

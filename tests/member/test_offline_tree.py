@@ -36,7 +36,7 @@ def used(now_us: int = NOW_US) -> OfflineTree:
 def test_only_a_restore_makes_watches_fire(origin: Origin, zxid: int, is_loss: bool) -> None:
     machine = used()
     tree, seen = machine.tree, machine.zxid
-    machine.begin_cell(10, THREE, origin)
+    machine.begin_cluster(10, THREE, origin)
     assert (tree.zxid, tree.base, tree.level) == (zxid, zxid - 10, Level.SAFETY)
     assert tree.jumps.precedes_loss(seen) == is_loss
     assert tree.sessions
@@ -45,8 +45,8 @@ def test_only_a_restore_makes_watches_fire(origin: Origin, zxid: int, is_loss: b
 
 def test_a_restore_begins_another_history_and_growing_does_not() -> None:
     original, grown, restored, unrelated = used(), used(), used(), used()
-    grown.begin_cell(10, THREE, Origin.STANDALONE)
-    restored.begin_cell(10, Membership(), Origin.RESTORE)
+    grown.begin_cluster(10, THREE, Origin.STANDALONE)
+    restored.begin_cluster(10, Membership(), Origin.RESTORE)
     unrelated.tree.cell_secret = b"of another cluster"
     assert grown.history == original.history
     assert len({original.history, restored.history, unrelated.history}) == 3
@@ -61,9 +61,9 @@ def password_of_next_session(machine):
 def test_a_session_that_a_restore_lost_cannot_be_opened_when_its_id_is_given_out_again():
     original, restored, restored_again, grown = used(), used(), used(NOW_US + 1), used()
     (kept,) = original.tree.sessions.values()
-    restored.begin_cell(10, THREE, Origin.RESTORE)
-    restored_again.begin_cell(10, THREE, Origin.RESTORE)
-    grown.begin_cell(10, THREE, Origin.STANDALONE)
+    restored.begin_cluster(10, THREE, Origin.RESTORE)
+    restored_again.begin_cluster(10, THREE, Origin.RESTORE)
+    grown.begin_cluster(10, THREE, Origin.STANDALONE)
     passwords = [password_of_next_session(each) for each in (original, restored, restored_again)]
     assert len(set(passwords)) == 3
     assert password_of_next_session(grown) == passwords[0]
@@ -72,8 +72,8 @@ def test_a_session_that_a_restore_lost_cannot_be_opened_when_its_id_is_given_out
 
 def test_a_clusters_backup_names_no_members_when_it_is_restored_standalone() -> None:
     machine = used()
-    machine.begin_cell(10, THREE, Origin.STANDALONE)
-    machine.begin_cell(11, Membership(), Origin.RESTORE)
+    machine.begin_cluster(10, THREE, Origin.STANDALONE)
+    machine.begin_cluster(11, Membership(), Origin.RESTORE)
     assert (data_of(machine.tree.nodes[CONFIG]), machine.tree.roster, machine.zxid) == (b"", b"", NOW_US)
 
 
@@ -86,6 +86,6 @@ def test_an_imported_seed_keeps_its_zxid_until_it_begins_in_a_later_epoch(tmp_pa
     machine.tree = read_stopped(str(tmp_path))
     assert machine.zxid == zxid
     assert b"/a" in machine.tree.nodes
-    machine.begin_cell(2, THREE, Origin.IMPORT)
+    machine.begin_cluster(2, THREE, Origin.IMPORT)
     assert machine.zxid >= 764 << 32
     assert not machine.tree.jumps.precedes_loss(zxid)

@@ -15,7 +15,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import CreateRequest, GetDataReply, ReconfigRequest
-from znoded.member.membership import TreeMembership, plan_change, refused_change, roster_command
+from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import encode_command, encode_identities
 from znoded.tree.options import TreeOptions
@@ -42,18 +42,18 @@ class TreeMachine:
         self.tree = Tree(OPTIONS)
         self.results: list[Applied] = []
         self._configuration = configuration
-        self._roster = TreeMembership(self.tree)
+        self._membership = TreeMembership(self.tree)
 
     @property
-    def roster(self) -> Membership:
-        return self._roster.current
+    def membership(self) -> Membership:
+        return self._membership.current
 
     @property
     def dirty_bytes(self) -> int:
         return self.tree.dirty_bytes
 
-    def bootstrap(self, roster: Membership) -> None:
-        self._roster.bootstrap(roster)
+    def bootstrap(self, membership: Membership) -> None:
+        self._membership.bootstrap(membership)
 
     def load(self, read_table: ReadTable) -> None:
         self.tree.load(read_table)
@@ -77,7 +77,7 @@ class TreeMachine:
         return commands
 
     def lead(self, term: int) -> list[bytes]:
-        return [new_term(TIME_MS, term, SECRET, OPTIONS), roster_command(self.tree, TIME_MS)]
+        return [new_term(TIME_MS, term, SECRET, OPTIONS), show_membership_command(self.tree, TIME_MS)]
 
     def leader_changed(self, leader: int, term: int) -> None:
         """Nobody waits for it."""

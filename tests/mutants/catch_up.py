@@ -34,8 +34,8 @@ SIMULATED = [
     Mutant(
         "snapshot-is-not-spooled",
         "replica/checkpoints/snapshot_transfer.py",
-        "return SpoolingSource(source), cell",
-        "return source, cell",
+        "return SpoolingSource(source), cluster",
+        "return source, cluster",
     ),
     Mutant(
         "failed-checkpoint-ends-a-transfer",

@@ -9,7 +9,9 @@ REPLACER = "replica/members/replacement.py"
 MUTANTS = [
     Mutant("connected-member-is-evicted", REPLACER, " and not self._peers.is_in_contact(each)]", "]"),
     Mutant("any-process-is-taken", REPLACER, " and found.incarnation == incarnation:", ":"),
-    Mutant("replacement-needs-no-quorum", REPLACER, " and keeps_quorum(configuration, synced, roster, roster)", ""),
+    Mutant(
+        "replacement-needs-no-quorum", REPLACER, " and keeps_quorum(configuration, synced, membership, membership)", ""
+    ),
     Mutant("all-are-replaced-at-once", REPLACER, "if is_busy and", "if False and"),
     Mutant("stuck-member-blocks-all", REPLACER, "_ticks_since_last += 1", "_ticks_since_last += 0"),
     Mutant("crash-loop-has-no-backoff", REPLACER, "min(2 * elections,", "min(elections,"),

@@ -8,8 +8,8 @@ MUTANTS = [
     Mutant(
         "any-directory-gets-a-bound-id",
         "replica/members/bindings.py",
-        "cell.bindings.get(raft_id) == other.incarnation",
-        "raft_id in cell.bindings",
+        "cluster.bindings.get(raft_id) == other.incarnation",
+        "raft_id in cluster.bindings",
     ),
     Mutant("upgrade-records-nobody", "replica/members/bindings.py", " **self._peers.incarnations.known,", ""),
     Mutant(
@@ -27,13 +27,13 @@ MUTANTS = [
     Mutant(
         "gate-ignores-bindings",
         "replica/members/tracker.py",
-        "self._peers.incarnations.bind(self.cell.bindings, node.configuration.has_left)",
+        "self._peers.incarnations.bind(self.cluster.bindings, node.configuration.has_left)",
         "pass",
     ),
     Mutant(
         "late-seed-is-set-aside",
         "replica/members/bindings.py",
-        "if seed and owner is None and cell.would_lose(raft_id, seed):",
+        "if seed and owner is None and cluster.would_lose(raft_id, seed):",
         "if False:",
     ),
     Mutant("histories-are-ranked", "peers/bootstrap.py", "len(histories) > 1 or ", ""),
@@ -45,7 +45,7 @@ MUTANTS = [
         "if standalone and has_been",
         "if 0 and has_been",
     ),
-    Mutant("given-up-is-forgotten", "replica/recovery/repair.py", "REJOINS | CellAbandoned", "REJOINS"),
+    Mutant("given-up-is-forgotten", "replica/recovery/repair.py", "REJOINS | ClusterAbandoned", "REJOINS"),
     Mutant("successor-is-not-recognised", "peers/identity.py", "cell.startswith(_predecessor_mark(of))", "False"),
     Mutant("removed-member-gives-the-cluster-up", "peers/gate.py", "if not was_removed and (", "if ("),
     Mutant(

@@ -163,10 +163,10 @@ def _send(clients, frame):
 
 def set_members(net, server, *addresses):
     """One server answers for all of them."""
-    roster = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
+    membership = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
     state = server.member.state
-    state.config = replace(state.config, cell=replace(state.config.cell, members=roster.by_number))
-    server.member.backend.propose([new_roster(0, roster.encode(), roster.text.encode())])
+    state.config = replace(state.config, cell=replace(state.config.cell, members=membership.by_number))
+    server.member.backend.propose([new_roster(0, membership.encode(), membership.text.encode())])
     net.wait(1.5)
 
 

@@ -268,7 +268,7 @@ def test_a_command_of_a_later_version_ends_the_proxy(net):
         proposals.made_reconfig(encode_command(0, 1, 1, 1, 16, b"", b""), b"", b""),
         b"short",
     ],
-    ids=["term", "roster", "expiry", "session", "sweep", "reconfig", "short"],
+    ids=["term", "membership", "expiry", "session", "sweep", "reconfig", "short"],
 )
 def test_a_proxy_cannot_propose_what_members_decide(net, kind, command):
     server, proxy = net.server(A), net.proxy(A)

@@ -38,7 +38,7 @@ class HandReplica:
     standalone = True
     leads = True
     pulses = 0
-    roster = Membership()
+    membership = Membership()
     required_level = CURRENT
     digests = SimpleNamespace(index=0, value=0, mismatches=0, doubt="")
 

@@ -86,10 +86,10 @@ class ObservedOfflineTree(OfflineTree):
         self.tree.__class__ = ObservedTree
         cast(ObservedTree, self.tree).observe = clusters.observer_for(machine)
 
-    def begin_cell(self, *arguments: Any) -> None:
+    def begin_cluster(self, *arguments: Any) -> None:
         source = self._clusters.check_source(self._machine, self.tree)
         self.tree.events.clear()
-        super().begin_cell(*arguments)
+        super().begin_cluster(*arguments)
         self._clusters.bootstrapped(source, self.tree)
 
 

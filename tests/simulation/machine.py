@@ -30,14 +30,14 @@ from znoded.feature_level import CURRENT, Level
 from znoded.member import replication
 from znoded.member.file_membership import FileMembership
 from znoded.member.operator_changes import OperatorChanges
-from znoded.member.replication import cell_options
+from znoded.member.replication import replica_options
 from znoded.member.voter_memory import VoterMemory
 from znoded.tree.tree import Applied
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, Entry, Snapshot
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.stored import StoredLog
-from znoded.zab_raft.errors import CellAbandoned, StateDiverged, StorageError
+from znoded.zab_raft.errors import ClusterAbandoned, StateDiverged, StorageError
 from znoded.zab_raft.replica import running
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.options import Environment
@@ -247,7 +247,7 @@ class Machine:
     def make_replica(self, config: Config, reactor: Any) -> ObservedReplica:
         assert self.process is not None
         make_pool = partial(VerifyingPool, self.process, self.disk, self.simulation.features.catch_up.pace)
-        options = cell_options(config)
+        options = replica_options(config)
         storage = self.simulation.features.backpressure.scaled(options.storage)
         self.replica = ObservedReplica(
             reactor,
@@ -305,7 +305,7 @@ class Machine:
         if self.process is not process:
             return
         error = self.replica._driver.error
-        if isinstance(error, CellAbandoned) and self.cluster is not None and self.cluster.is_given_up:
+        if isinstance(error, ClusterAbandoned) and self.cluster is not None and self.cluster.is_given_up:
             self.simulation.reached["given-up member is told"] += 1
             self.knows_it_is_given_up = True
         else:

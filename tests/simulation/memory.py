@@ -78,9 +78,9 @@ class Memory:
                 "logged memory was reported",
                 f"member {number} never had {room_bytes} bytes",
             )
-        roster = TreeMembership(tree).current if self._logged != logged else None
+        membership = TreeMembership(tree).current if self._logged != logged else None
         for number in self._logged.keys() - logged.keys():
-            is_voter = roster.raft_id(number) in roster.voters
+            is_voter = membership.raft_id(number) in membership.voters
             require(
                 step.op == Command.SET_MEMORY,
                 "logged memory was reported",
@@ -115,7 +115,7 @@ class Memory:
         if not simulation._has_leader():
             return False
         leader = simulation.leader()
-        roster = leader.replica.roster
-        voters = [roster.members[each].number for each in roster.voters] or [leader.number]
+        membership = leader.replica.membership
+        voters = [membership.members[each].number for each in membership.voters] or [leader.number]
         wanted = {number: self.room_of(number) for number in voters if self.room_of(number)}
         return all(each.tree.voter_memory == wanted for each in simulation.machines.values() if each.is_in_cluster)

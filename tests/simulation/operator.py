@@ -129,8 +129,10 @@ class Operator:
         if self._simulation.clusters.current is None or not reference.last:
             return {}
         encoded = reference.state(reference.last).roster
-        roster = Membership.decode(encoded) if encoded else Membership()
-        return {number: "voter" if each.role is Role.VOTER else "learner" for number, each in roster.by_number.items()}
+        membership = Membership.decode(encoded) if encoded else Membership()
+        return {
+            number: "voter" if each.role is Role.VOTER else "learner" for number, each in membership.by_number.items()
+        }
 
     def voters_with_data(self) -> set[int]:
         """Empty members do not bootstrap a cluster as long as their files list one of these as a voter."""
@@ -165,7 +167,7 @@ class Operator:
         """
         simulation = self._simulation
         entered = [each for each in simulation.machines.values() if each.is_in_cluster]
-        known = {number for machine in entered for number in machine.replica.roster.by_number}
+        known = {number for machine in entered for number in machine.replica.membership.by_number}
         outgoing = {raft_id for machine in entered for raft_id in machine.replica.configuration.outgoing}
         known |= {each.number for each in simulation.machines.values() if each.last_voter.id in outgoing}
         most = MACHINES if self.is_wanted else simulation.trouble.members + 2
@@ -272,14 +274,14 @@ class Operator:
                     machine.start()
 
     def _tidy_members(self, leader: Machine) -> None:
-        roster = leader.replica.roster
-        numbers = set(roster.by_number) or {leader.number}
+        membership = leader.replica.membership
+        numbers = set(membership.by_number) or {leader.number}
         for machine in self._simulation.machines.values():
             if machine.number not in numbers | self.members().keys():
                 machine.end()
                 self._removed.add(machine.number)
                 continue
-            is_in = machine is leader or (machine.is_in_cluster and machine.last_voter.id in roster.members)
+            is_in = machine is leader or (machine.is_in_cluster and machine.last_voter.id in membership.members)
             if self._is_overdue(machine.number, is_in) and self._cannot_know_better(machine):
                 self._simulation.reached["emptied by the operator"] += 1
                 self.empty(machine, self.members())

@@ -7,14 +7,14 @@ from typing import Any
 
 from tests.simulation.planted_in_proxies import Plant
 from znoded.tree.jumps import Jumps
-from znoded.zab_raft.errors import CellAbandoned
+from znoded.zab_raft.errors import ClusterAbandoned
 from znoded.zab_raft.membership.standing import Standing
 from znoded.zab_raft.peers import bootstrap, join
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.replica import replica
 from znoded.zab_raft.replica.members.bindings import Binder
-from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.recovery import repair
 
 
@@ -28,7 +28,7 @@ def _who_may_vote_is_not_replicated() -> list[Plant]:
 
 def _given_up_members_forget() -> list[Plant]:
     def change(note: Any) -> Any:
-        return lambda directory, error: None if isinstance(error, CellAbandoned) else note(directory, error)
+        return lambda directory, error: None if isinstance(error, ClusterAbandoned) else note(directory, error)
 
     return [(replica, "note_failure", change)]
 
@@ -54,7 +54,7 @@ def _the_highest_zxid_wins_among_all_seeds() -> list[Plant]:
 
 
 def _a_late_seed_is_set_aside() -> list[Plant]:
-    return [(CellState, "would_lose", _gives(False))]
+    return [(ClusterState, "would_lose", _gives(False))]
 
 
 def _a_removed_member_founds_a_cluster() -> list[Plant]:

@@ -139,7 +139,7 @@ class SessionWitness:
             max(teller.trouble_s, leader.trouble_s, network.trouble_s) < since_s
             and teller.serves
             and teller.voter is not None
-            and teller.voter.id in leader.replica.roster.members  # one that was removed can tell nobody
+            and teller.voter.id in leader.replica.membership.members  # one that was removed can tell nobody
             and not network.is_impaired(number, leader.number)
             and teller.leader_since_s < since_s
             and leader.leads_since_s < since_s

@@ -595,7 +595,7 @@ class Simulation:
         leader = self.leader()
         if leader is None or not probes.all_ready(self.servers):
             return False
-        return leader.replica.standalone or leader.replica.configuration.voters == leader.replica.roster.voters
+        return leader.replica.standalone or leader.replica.configuration.voters == leader.replica.membership.voters
 
     def _tidy(self) -> None:
         self.operator.tidy()

@@ -266,7 +266,7 @@ def test_a_leader_stands_by_its_verdict_since_a_member_may_have_acted_on_it(cell
     cell.until(lambda: first.replica._running.digests._evidence is not None)
     at, value = first.replica.digests.index, first.replica.digests.value
     assert leader.process is not None
-    raft_id = leader.replica.roster.raft_id(late.number)
+    raft_id = leader.replica.membership.raft_id(late.number)
     leader.process.run(partial(leader.replica._peer_events.received, raft_id, FrameKind.DIGEST, Digest(at, value)))
     assert not leader.replica.stall
     cell.until(lambda: not first.runs and cell.leader() is None)

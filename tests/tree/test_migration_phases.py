@@ -272,7 +272,7 @@ def test_a_diverged_cell_stays_so_until_the_operator_keeps_its_data(cell):
 def test_a_backup_from_before_the_cutover_never_repeats_the_zxids_after_it(cell):
     restored = OfflineTree(lambda: START_MS * 1000)
     restored.apply_batch(1, cell.log)
-    restored.begin_cell(1, Membership(), Origin.RESTORE)
+    restored.begin_cluster(1, Membership(), Origin.RESTORE)
     tree = restored.tree
     assert (tree.zxid, Migration.decode(tree.migration.encode())) == (cell.tree.zxid, tree.migration)
     restored.apply_batch(2, [commands.cutover(START_MS, tree.migration.generation + turn, True) for turn in (0, 1)])

@@ -92,10 +92,10 @@ class Journal(StandaloneMachine):
 
     history = b"one long history"
 
-    def bootstrap(self, roster: object) -> None:
+    def bootstrap(self, membership: object) -> None:
         """It knows no members."""
 
-    def begin_cell(self, index: int, roster: object, origin: object) -> None:
+    def begin_cluster(self, index: int, membership: object, origin: object) -> None:
         self._last_index = index
 
     def restore_changes(self, changes: Changes) -> None:

@@ -133,7 +133,7 @@ def assemble_member(
         leader=Leadership(
             state, replica, status.began_leading, front_end.leader_monitor.look, front_end.leader_reached
         ),
-        membership=ReconfigPlanner(
+        planner=ReconfigPlanner(
             state.tree, lambda: replica.configuration, partial(state.client_log.allows, "reconfig")
         ),
         digests=DigestReports(feed, front_end.alarms),

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
-from znoded.member.membership import TreeMembership, plan_change, refused_change, roster_command
+from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
 from znoded.net.reactor.interface import wall_ms
 from znoded.proxy.feed.feed import Feed
 from znoded.server.monitors.alarms import Alarms
@@ -111,7 +111,7 @@ class ReconfigPlanner:
         self._may_log = may_log
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         return self._membership.current
 
     def bootstrap(self, membership: Membership) -> None:
@@ -155,7 +155,7 @@ class Leadership:
             birth.append(begin(wall_ms(), Phase.FOLLOWING, term))
         if self._replica.standalone:
             return [*birth, self.new_term()]  # and /zookeeper/config stays empty
-        return [*birth, self.new_term(), roster_command(self._tree, wall_ms())]
+        return [*birth, self.new_term(), show_membership_command(self._tree, wall_ms())]
 
     def new_term(self) -> bytes:
         secret, options = secrets.token_bytes(SECRET_BYTES), tree_options(self._state.config)

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from znoded.addresses import Address, is_wildcard, with_port
 from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
-from znoded.member.membership import configured_roster
+from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.server.state import ServerState
@@ -61,7 +61,7 @@ class FileMembership:
         self._replica = replica
         self._changes = changes
         self._reactor = reactor
-        self._file: Members = configured_roster(config).by_number
+        self._file: Members = configured_membership(config).by_number
         self._record = FileRecord(config.data_dir)
         self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
         self._report: FileReport | None = None
@@ -76,7 +76,7 @@ class FileMembership:
     def start(self) -> None:
         """Begin to compare and to report."""
         self._started_s = self._reactor.seconds()
-        founders = self._replica.founding_roster.by_number
+        founders = self._replica.founding_membership.by_number
         # Only version 0.1 kept no record of its file. Later founders' files may have differed from the start.
         is_edited = self._replica.directory.meta.level == Level.BASE and founders and differences(self._file, founders)
         if not self._record.exists() and not is_edited:
@@ -119,7 +119,7 @@ class FileMembership:
             return
         self._report = report
         self._version = version
-        members = self._replica.roster.by_number
+        members = self._replica.membership.by_number
         if not differences(self._file, members):
             return
         if report.version == version and report.edited & set(differences(self._file, members)):
@@ -134,9 +134,9 @@ class FileMembership:
         except (DirectoryError, OSError) as error:
             log.warn("{error}; the configuration file counts as not edited", error=error)
             return None
-        if last is not None or self._replica.roster != self._replica.founding_roster:
+        if last is not None or self._replica.membership != self._replica.founding_membership:
             return last
-        members = self._replica.roster.by_number
+        members = self._replica.membership.by_number
         fitting = {number: line for number, line in self._file.items() if describes(line, members.get(number))}
         return FileReport(members | fitting, frozenset(), version)
 
@@ -175,7 +175,7 @@ class FileMembership:
         return True
 
     def _warn_of_differences(self, advice: str) -> None:
-        members = self._replica.roster.by_number
+        members = self._replica.membership.by_number
         if members and (numbers := differences(self._file, members)):
             found = "; ".join(_difference(self._file.get(number), members.get(number)) for number in numbers)
             self._warn(f"the configuration file differs from the cluster's membership ({found}): {advice}")
@@ -194,11 +194,11 @@ class FileMembership:
         for number, text in self._replica.file_reports().items():
             with suppress(ValueError):  # a later version's format
                 reports[number] = decode_report(text)
-        roster, tree = self._replica.roster, self._state.tree
+        membership, tree = self._replica.membership, self._state.tree
         voters = {
-            each.number for raft_id, each in roster.members.items() if raft_id in self._replica.configuration.voters
+            each.number for raft_id, each in membership.members.items() if raft_id in self._replica.configuration.voters
         }
-        wish = decide(roster.by_number, voters, tree.config_version, reports, tree.options.reconfig)
+        wish = decide(membership.by_number, voters, tree.config_version, reports, tree.options.reconfig)
         if wish is not None:
             self._is_changing = True
             Deferred.fromCoroutine(self._change(wish, tree.config_version))

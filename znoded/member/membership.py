@@ -45,32 +45,32 @@ _CODES = {
 }
 
 
-def configured_roster(config: Config) -> Membership:
-    """The roster that a new cell of this configuration begins with. Raises BadServers."""
+def configured_membership(config: Config) -> Membership:
+    """The membership that a new cell of this configuration begins with. Raises BadServers."""
     roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
     members = config.cell.members.items()
     return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
 
 
 class TreeMembership:
-    """The roster that a tree holds, decoded once."""
+    """The membership that a tree holds, decoded once."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._encoded = b""
-        self._roster = Membership()
+        self._membership = Membership()
 
-    def bootstrap(self, roster: Membership) -> None:
+    def bootstrap(self, membership: Membership) -> None:
         """The cell was founded with these members; a state that is loaded behind that may tell of others."""
-        self._tree.roster = roster.encode()
+        self._tree.roster = membership.encode()
 
     @property
     def current(self) -> Membership:
         """The members as of the last applied command. Raises JuteError."""
         if self._tree.roster is not self._encoded:
-            self._roster = Membership.decode(self._tree.roster)
+            self._membership = Membership.decode(self._tree.roster)
             self._encoded = self._tree.roster
-        return self._roster
+        return self._membership
 
 
 def plan_change(
@@ -83,24 +83,24 @@ def plan_change(
     """
     try:
         wanted = check_request(tree, command, is_pending=configuration.joint or not tree.roster)
-        roster = _wanted_roster(tree, wanted, configuration.highest_id, may_log)
+        membership = _wanted_membership(tree, wanted, configuration.highest_id, may_log)
         check_rights(tree, wanted.identities)
-        _check_numbers_last(tree, roster, may_log)
+        _check_numbers_last(tree, membership, may_log)
     except Refused as refused:
         return refused_reconfig(command, refused.err)
     except (NoNumber, JuteError):
         return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
     except BadServers:
         return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
-    context = made_reconfig(command, roster.encode(), roster.text.encode())
-    return Plan(change(roster, configuration, context), roster, has_moved=wanted.operator == BY_FILES)
+    context = made_reconfig(command, membership.encode(), membership.text.encode())
+    return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
 
 
-def check_members(roster: Membership, level: int) -> None:
+def check_members(membership: Membership, level: int) -> None:
     """Raises BadServers unless a cluster of this feature level can have these members."""
-    if not roster.voters:
+    if not membership.voters:
         raise BadServers("no participant would be left")
-    for member in roster.members.values():
+    for member in membership.members.values():
         if not 0 <= member.number <= MAX_NUMBER:
             raise BadServers(f"server.{member.number} has no number from 0 to {MAX_NUMBER}")
         if level < Level.ONE_ENGINE and (member.number == 0 or "_" in member.peer):
@@ -112,14 +112,14 @@ def refused_change(command: bytes, refusal: Refusal) -> bytes:
     return refused_reconfig(command, _CODES[refusal])
 
 
-def roster_command(tree: Tree, time_ms: int) -> bytes:
-    """The command by which a new leader has /zookeeper/config show the roster that the tree has."""
+def show_membership_command(tree: Tree, time_ms: int) -> bytes:
+    """The command by which a new leader has /zookeeper/config show the membership that the tree has."""
     return new_roster(time_ms, tree.roster, Membership.decode(tree.roster).text.encode())
 
 
-def membership_command(tree: Tree, roster: Membership, term: int) -> bytes | None:
-    """A `MembershipCommand`. It must follow the term's `roster_command`, which would take it back."""
-    return new_roster(wall_ms(), roster.encode(), roster.text.encode()) if tree.term == term else None
+def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
+    """A `MembershipCommand`. It must follow the term's `show_membership_command`, which would take it back."""
+    return new_roster(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
 class CellView(Protocol):
@@ -145,31 +145,31 @@ def told_members(member: int, cell: CellView) -> dict[str, object]:
     return {"member": member, "leader": cell.leader, "term": cell.term, "members": members}
 
 
-def _wanted_roster(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
-    """The roster that is asked for. Raises BadServers, after telling the operator if he is the one who asks."""
-    roster = Membership.decode(tree.roster)
+def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
+    """The membership that is asked for. Raises BadServers, after telling the operator if he is the one who asks."""
+    membership = Membership.decode(tree.roster)
     request = wanted.request
     try:
         if request.new_members is None:
             leaving = parse_leaving(_text(request.leaving))
             parse = parse_members if wanted.operator else parse_joining  # an operator may omit client addresses
-            roster = roster.joined_by(parse(_text(request.joining)), leaving, highest_id)
+            membership = membership.joined_by(parse(_text(request.joining)), leaving, highest_id)
         else:
-            roster = roster.after(parse_members(_text(request.new_members)), highest_id)
-        if not roster.voters:
+            membership = membership.after(parse_members(_text(request.new_members)), highest_id)
+        if not membership.voters:
             raise BadServers("no participant would be left")
     except BadServers as error:
         with suppress(Refused):
             check_rights(tree, wanted.identities)  # else anybody could fill the log
             _log_refusal(error, may_log)
         raise
-    return roster
+    return membership
 
 
-def _check_numbers_last(tree: Tree, roster: Membership, may_log: Callable[[], bool]) -> None:
+def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
     """ZooKeeper knows no greatest number, and its clients expect that rights are looked at before this one is."""
     try:
-        check_members(roster, tree.level)
+        check_members(membership, tree.level)
     except BadServers as error:
         _log_refusal(error, may_log)
         raise

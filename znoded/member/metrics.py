@@ -55,7 +55,7 @@ def upgrade_metrics(hold: int) -> Iterator[Metric]:
 def cluster_metrics(replica: Replica) -> Iterator[Metric]:
     """Of every member of a cluster."""
     yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
-    yield gauge("quorum_size", len(replica.roster.voters), "members", "Voters", PARENT)
+    yield gauge("quorum_size", len(replica.membership.voters), "members", "Voters", PARENT)
     digests = replica.digests
     yield from digest_metrics(digests.index, digests.value)
     yield counter("digest_mismatches_count", digests.mismatches, "digests", "Other members' that differed", PARENT)

@@ -46,7 +46,7 @@ class OfflineTree:
         self._clock_us = clock_us
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         return Membership.decode(self.tree.roster)
 
     @property
@@ -63,8 +63,8 @@ class OfflineTree:
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
 
-    def bootstrap(self, roster: Membership) -> None:
-        self.tree.roster = roster.encode() if roster.members else b""
+    def bootstrap(self, membership: Membership) -> None:
+        self.tree.roster = membership.encode() if membership.members else b""
 
     def load(self, read_table: ReadTable) -> None:
         self.tree.load(read_table)
@@ -75,7 +75,7 @@ class OfflineTree:
     def take_changes(self) -> Changes:
         return self.tree.take_changes()
 
-    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
+    def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
         """Jump above every zxid that the old cell may have given out, and show the new members."""
         tree, now_us = self.tree, self._clock_us()
         if tree.migration is not None and not tree.orders_writes:
@@ -104,8 +104,8 @@ class OfflineTree:
         tree.base = zxid - index
         tree.level = max(tree.level, Level.SAFETY)
         tree.config_version = 0  # so that the same members get a new version too
-        if roster.members:
-            tree.apply(index, new_roster(now_us // US_PER_MS, roster.encode(), roster.text.encode()))
+        if membership.members:
+            tree.apply(index, new_roster(now_us // US_PER_MS, membership.encode(), membership.text.encode()))
         else:
             tree.zxid, tree.time_ms = zxid, now_us // US_PER_MS
             clear_roster(tree)

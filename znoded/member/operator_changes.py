@@ -78,8 +78,8 @@ class OperatorChanges:
         replica = self._replica
         if not self._availability.serving or not replica.reaches_leader:
             raise ChangeFailed(Cause.NO_LEADER, "this member reaches no leader; a change needs a quorum of the voters")
-        roster = replica.roster
-        members, leaving = roster.by_number, sorted({*remove, *replace})
+        membership = replica.membership
+        members, leaving = membership.by_number, sorted({*remove, *replace})
         if unknown := [number for number in leaving if number not in members]:
             raise ChangeFailed(Cause.INVALID, f"there is no member {unknown[0]}")
         for status in replica.members():
@@ -87,7 +87,7 @@ class OperatorChanges:
                 raise ChangeFailed(Cause.CONFLICT, f"member {status.number} is running with its data; stop it first")
         try:
             joining = {number: members[number] for number in replace} | _parsed(add)
-            after = roster.joined_by(joining.values(), leaving, replica.configuration.highest_id)
+            after = membership.joined_by(joining.values(), leaving, replica.configuration.highest_id)
             check_members(after, self._state.tree.level)
         except BadServers as error:
             raise ChangeFailed(Cause.INVALID, str(error)) from None
@@ -100,7 +100,7 @@ class OperatorChanges:
         """Set all members, unless the membership has changed since `version`."""
         replica = self._replica
         try:
-            after = replica.roster.after(members.values(), replica.configuration.highest_id)
+            after = replica.membership.after(members.values(), replica.configuration.highest_id)
             check_members(after, self._state.tree.level)
         except BadServers as error:
             raise ChangeFailed(Cause.INVALID, str(error)) from None

@@ -21,7 +21,7 @@ def other_members(replica: Replica) -> list[Neighbour]:
 
 def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
     """The neighbour for a raft id, which the membership may not have yet."""
-    member, level = replica.roster.members.get(raft_id), replica.level_of(raft_id)
+    member, level = replica.membership.members.get(raft_id), replica.level_of(raft_id)
     number = member.number if member else None
     fault = NOT_CONNECTED if not level else TOO_OLD if level < FRAME_LEVELS[FrameKind.SURVEY] else ""
     send = partial(replica.bus.send_to, raft_id, FrameKind.SURVEY)

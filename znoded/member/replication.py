@@ -10,13 +10,13 @@ from twisted.logger import Logger
 from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_door
 from znoded.config import Config
 from znoded.config.memory import buffer_bytes
-from znoded.member.membership import configured_roster
+from znoded.member.membership import configured_membership
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
-from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, WAITING_BYTES, CellOptions, founding_table
+from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, WAITING_BYTES, ReplicaOptions, founding_table
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
 
@@ -35,14 +35,14 @@ def storage_options(config: Config) -> StorageOptions:
     )
 
 
-def cell_options(config: Config) -> CellOptions:
+def replica_options(config: Config) -> ReplicaOptions:
     """The part of the configuration that the replica needs."""
-    roster = configured_roster(config)
+    membership = configured_membership(config)
     cell = config.cell
-    return CellOptions(
+    return ReplicaOptions(
         storage=storage_options(config),
-        roster=roster,
-        table=founding_table(roster)._replace(migrates=config.migrate is not None),
+        membership=membership,
+        table=founding_table(membership)._replace(migrates=config.migrate is not None),
         heartbeat_ms=cell.heartbeat_ms,
         election_ms=cell.election_ms,
         log_tail_bytes=cell.log_tail_bytes,
@@ -82,7 +82,9 @@ def make_peers(
         tls=peer_tls(cell.tls) if cell.members and cell.tls else None,
         election_s=cell.election_ms / 1000,
         snapshot_bytes_per_second=cell.snapshot_bytes_per_second,
-        configured={each.number: Listing(each.peer, each.line) for each in configured_roster(config).members.values()},
+        configured={
+            each.number: Listing(each.peer, each.line) for each in configured_membership(config).members.values()
+        },
         proxy_door=proxy_door(config, proxies) if cell.members and proxies is not None else None,
     )
 
@@ -94,4 +96,4 @@ def peer_port_is_open(config: Config) -> bool:
 
 def make_replica(config: Config, reactor: Reactor) -> Replica:
     """The replica of this configuration, not started yet."""
-    return Replica(reactor, cell_options(config), partial(make_peers, config, reactor))
+    return Replica(reactor, replica_options(config), partial(make_peers, config, reactor))

@@ -98,7 +98,7 @@ class ReplicaStatus(TreeObserver):
 
     def ensemble(self) -> Ensemble | None:
         """The members of the cluster; None for a standalone server."""
-        replica, roster = self._replica, self._replica.roster
+        replica, membership = self._replica, self._replica.membership
         if replica.standalone:
             return None
         statuses = replica.members()
@@ -109,10 +109,10 @@ class ReplicaStatus(TreeObserver):
                 *Address.parse(each.peer),
                 each.shown_election_port,
                 each.client or (self._own_client_address() if each.number == self._state.config.member else ""),
-                is_voter=raft_id in roster.voters,
+                is_voter=raft_id in membership.voters,
                 is_synced=raft_id in synced,
             )
-            for raft_id, each in roster.members.items()
+            for raft_id, each in membership.members.items()
         }
         return Ensemble(
             peers=sorted(peers.values(), key=lambda peer: peer.number),

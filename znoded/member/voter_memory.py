@@ -52,8 +52,8 @@ class VoterMemory:
         if replica.standalone:
             numbers, voters = {raft_id: replica.directory.meta.member}, {raft_id}
         else:
-            numbers = {each: member.number for each, member in replica.roster.members.items()}
-            voters = set(replica.roster.voters)
+            numbers = {each: member.number for each, member in replica.membership.members.items()}
+            voters = set(replica.membership.voters)
         if raft_id in numbers:
             self._reports[numbers[raft_id]] = int.from_bytes(report)
         known = tree.voter_memory | self._reports

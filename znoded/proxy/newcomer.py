@@ -106,10 +106,10 @@ class Guest:
             self._timer.stop()
 
     def _check(self) -> None:
-        now_s, roster = self._reactor.seconds(), self._tree.roster
+        now_s, membership = self._reactor.seconds(), self._tree.roster
         if self._upstream.reaches_leader or (self._upstream.address and self._upstream.stall):
             self._reached_s = now_s
-        if roster and self._number in Membership.decode(roster).by_number:
+        if membership and self._number in Membership.decode(membership).by_number:
             self._then("this server was added to the cluster, and joins it as a member")
         elif now_s - self._reached_s > STRANDED_S:
             self._then(f"no member with a leader was reached for {STRANDED_S:g} s; waiting as a new member again")

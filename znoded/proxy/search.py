@@ -28,7 +28,7 @@ class Addresses:
 
     def __init__(self, configured: Iterable[str]) -> None:
         self.configured = list(dict.fromkeys(configured))
-        self._roster = b""
+        self._membership = b""
         self._members: list[str] = []
         self._has_met_member = False
         self._follows_members = False
@@ -58,12 +58,12 @@ class Addresses:
         """An upstream is a member."""
         self._has_met_member = True
 
-    def learn(self, roster: bytes) -> bool:
+    def learn(self, membership: bytes) -> bool:
         """Take the encoded membership of the copy. True if the members' addresses have changed."""
-        if roster == self._roster:
+        if membership == self._membership:
             return False
-        self._roster, before = roster, self._members
-        members = Membership.decode(roster).members.values() if roster else ()
+        self._membership, before = membership, self._members
+        members = Membership.decode(membership).members.values() if membership else ()
         self._members = sorted(each.peer for each in members if not is_wildcard(each.peer))
         if self._members == before:
             return False

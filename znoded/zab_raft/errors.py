@@ -12,7 +12,7 @@ class StorageError(Exception):
 
 
 class DirectoryError(StorageError):
-    """It belongs to another member, cell or process, or its meta file is damaged."""
+    """It belongs to another member, cluster or process, or its meta file is damaged."""
 
 
 class FileDamaged(DirectoryError):
@@ -50,8 +50,8 @@ class DiskFull(StorageError):
     """There is no room for the next segment of the log. Nothing was written; the same call may be made again."""
 
 
-class CellAbandoned(StorageError):
-    """The cell that the data belongs to was given up, and went on from one member as another cell."""
+class ClusterAbandoned(StorageError):
+    """The cluster that the data belongs to was given up, and went on from one member as another cluster."""
 
 
 class BackupExists(CheckpointFailed):

@@ -24,7 +24,7 @@ from znoded.daemon.member import assemble_member
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.txns import Create, CreateSession, Delete, SetAcl, SetData, Txn
-from znoded.member.replication import cell_options
+from znoded.member.replication import replica_options
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
 from znoded.migrate.checks.rehearsal import Rehearsal, judge_rehearsal
@@ -163,8 +163,8 @@ def test_a_member_without_a_report_of_its_settings_fails_the_verification(monkey
 
 def test_a_member_tells_the_other_founders_whether_it_has_migrate():
     plain = parse({"cluster": {"members": {"1": {"peer": "0.0.0.0:2888"}, "2": {"peer": "two:2888"}}}})
-    options = cell_options(replace(plain, migrate=MigrateConfig("zoo.cfg")))
-    assert options.table.answer != cell_options(plain).table.answer
+    options = replica_options(replace(plain, migrate=MigrateConfig("zoo.cfg")))
+    assert options.table.answer != replica_options(plain).table.answer
     assert options.with_own_line("server.1=one:2888:3888").table.migrates
 
 

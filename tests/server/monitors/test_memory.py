@@ -9,7 +9,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from znoded.config import parse
 from znoded.config.memory import fitted, tree_room_bytes
 from znoded.daemon.worker import _as_worker
-from znoded.member.replication import cell_options
+from znoded.member.replication import replica_options
 from znoded.member.tree_machine import TreeMachine
 from znoded.process.memory import MemoryLimit
 from znoded.server.monitors.memory import INTERVAL_S, MemoryMonitor
@@ -29,13 +29,13 @@ def test_buffers_shrink_with_the_memory_unless_they_are_set():
     config = parse({"limits": {"outstanding_bytes": 50 * MIB}})
     small, large = fitted(config, 256 * MIB), fitted(config, 2048 * MIB)
     assert (small.limits.outstanding_bytes, small.log.checkpoint_bytes) == (50 * MIB, 2 * MIB)
-    assert (cell_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 8 * MIB)
-    assert (cell_options(large), tree_options(large)) == (cell_options(config), tree_options(config))
+    assert (replica_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 8 * MIB)
+    assert (replica_options(large), tree_options(large)) == (replica_options(config), tree_options(config))
 
 
 def test_the_writes_that_wait_under_backpressure_fit_into_the_reserve():
     config = fitted(parse({}), 256 * MIB)
-    assert 2 * config.limits.outstanding_bytes <= cell_options(config).waiting_bytes <= 32 * MIB
+    assert 2 * config.limits.outstanding_bytes <= replica_options(config).waiting_bytes <= 32 * MIB
 
 
 def test_a_worker_sizes_its_history_by_its_own_share_of_the_memory():

@@ -9,7 +9,7 @@ import pytest
 from tests.member.follower import FollowersHouse
 from tests.server.harness import House, ping
 from znoded.config import parse
-from znoded.member.replication import cell_options
+from znoded.member.replication import replica_options
 from znoded.metrics.metric import monitor_values
 from znoded.server.requests import read_coalescing
 
@@ -48,4 +48,4 @@ def test_switched_off_nothing_rests_and_the_scheduler_is_never_called(policies: 
 
 @pytest.mark.parametrize("batch_delays", [True, False])
 def test_the_replica_gets_the_key(batch_delays: bool) -> None:
-    assert cell_options(parse({"batch_delays": batch_delays})).batch_delays is batch_delays
+    assert replica_options(parse({"batch_delays": batch_delays})).batch_delays is batch_delays

@@ -1,4 +1,4 @@
-"""The way from one roster to the next, and what an operator is told on it."""
+"""The way from one membership to the next, and what an operator is told on it."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def progress(match_index: int, mode: str = "replicate") -> Progress:
 
 class TestChange:
     def test_new_members_begin_as_learners_whatever_their_role(self) -> None:
-        roster = THREE.joined_by([member(4), member(5, LEARNER)], [], highest_id=3)
-        made = change(roster, VOTERS, b"context")
+        membership = THREE.joined_by([member(4), member(5, LEARNER)], [], highest_id=3)
+        made = change(membership, VOTERS, b"context")
         assert made == ConfChange(ChangeKind.SIMPLE, (add(4), add(5)), context=b"context")
         assert changed(VOTERS, made) == Configuration.of([1, 2, 3], [4, 5])
 
@@ -70,28 +70,28 @@ class TestChange:
 
     def test_a_learner_that_is_to_vote_is_left_to_be_promoted(self) -> None:
         before = Membership.founding([member(1), member(2, LEARNER)])
-        roster = before.joined_by([member(2)], [], 2)
-        assert change(roster, before.configuration, b"") == ConfChange(ChangeKind.SIMPLE)
+        membership = before.joined_by([member(2)], [], 2)
+        assert change(membership, before.configuration, b"") == ConfChange(ChangeKind.SIMPLE)
 
 
 class TestPromotion:
-    ROSTER = THREE.joined_by([member(4), member(5), member(6, LEARNER)], [], highest_id=3)
+    MEMBERSHIP = THREE.joined_by([member(4), member(5), member(6, LEARNER)], [], highest_id=3)
     CONFIGURATION = Configuration.of([1, 2, 3], [4, 5, 6])
 
     def test_a_learner_that_is_to_vote_and_has_caught_up_is_promoted(self) -> None:
-        assert promotion(self.ROSTER, self.CONFIGURATION, [1, 5, 6]) == ConfChange.of(Step(StepKind.ADD_VOTER, 5))
+        assert promotion(self.MEMBERSHIP, self.CONFIGURATION, [1, 5, 6]) == ConfChange.of(Step(StepKind.ADD_VOTER, 5))
 
     def test_one_at_a_time(self) -> None:
-        assert promotion(self.ROSTER, self.CONFIGURATION, [4, 5]) == ConfChange.of(Step(StepKind.ADD_VOTER, 4))
+        assert promotion(self.MEMBERSHIP, self.CONFIGURATION, [4, 5]) == ConfChange.of(Step(StepKind.ADD_VOTER, 4))
 
     def test_nobody_is_promoted_before_or_unasked(self) -> None:
-        assert promotion(self.ROSTER, self.CONFIGURATION, [1, 2, 3, 6]) is None
+        assert promotion(self.MEMBERSHIP, self.CONFIGURATION, [1, 2, 3, 6]) is None
 
     def test_nobody_is_promoted_while_a_change_is_joint(self) -> None:
         joint = Configuration(
             frozenset((1,)), outgoing=frozenset((1, 2, 3)), learners=frozenset((4,)), auto_leave=True, highest_id=4
         )
-        assert promotion(self.ROSTER, joint, [4]) is None
+        assert promotion(self.MEMBERSHIP, joint, [4]) is None
 
 
 class TestSynced:
@@ -111,27 +111,27 @@ class TestSynced:
 
 
 @given(st.lists(st.tuples(st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6)), st.booleans()), max_size=8))
-def test_any_row_of_changes_leads_the_core_to_the_roster(rows: list[tuple[set[int], set[int], bool]]) -> None:
-    roster, configuration = THREE, VOTERS
+def test_any_row_of_changes_leads_the_core_to_the_membership(rows: list[tuple[set[int], set[int], bool]]) -> None:
+    membership, configuration = THREE, VOTERS
     for joining, leaving, as_voters in rows:
         joiners = [member(number, Role.VOTER if as_voters else LEARNER) for number in joining]
-        wanted = roster.joined_by(joiners, leaving, configuration.highest_id)
+        wanted = membership.joined_by(joiners, leaving, configuration.highest_id)
         everybody = wanted.members.keys() | configuration.members
         if not configuration.voters & wanted.voters:
             continue  # the core refuses to be left without a voter
-        roster = wanted
-        configuration = changed(configuration, change(roster, configuration, b""))
+        membership = wanted
+        configuration = changed(configuration, change(membership, configuration, b""))
         if configuration.joint:
             configuration = changed(configuration, ConfChange(ChangeKind.LEAVE_JOINT))
-        assert configuration.members == roster.members.keys()
-        while promoted := promotion(roster, configuration, everybody):
+        assert configuration.members == membership.members.keys()
+        while promoted := promotion(membership, configuration, everybody):
             configuration = changed(configuration, promoted)
-        assert configuration.voters == roster.voters
+        assert configuration.voters == membership.voters
 
 
 class TestStatuses:
     def test_the_leader_sees_how_far_each_member_is(self) -> None:
-        roster = THREE.joined_by([member(4), member(5, LEARNER), member(6)], [3], highest_id=3)
+        membership = THREE.joined_by([member(4), member(5, LEARNER), member(6)], [3], highest_id=3)
         configuration = Configuration(
             frozenset((1, 2)), outgoing=frozenset((1, 2, 3)), learners=frozenset((4, 5, 6)), highest_id=6
         )
@@ -139,7 +139,7 @@ class TestStatuses:
             1: progress(9000), 2: progress(8990), 3: progress(9000),
             4: progress(7000), 5: progress(0, "snapshot"), 6: progress(0, "probe"),
         }  # fmt: skip
-        found = statuses(roster, configuration, known, 9000, 1, lambda raft_id: raft_id != 6)
+        found = statuses(membership, configuration, known, 9000, 1, lambda raft_id: raft_id != 6)
         assert [(each.number, each.role, each.phase, each.leads, each.lag_entries, each.blocks) for each in found] == [
             (1, "voter", "voter", True, 0, ""),
             (2, "voter", "voter", False, 10, ""),
@@ -177,8 +177,8 @@ class TestStatuses:
         configuration = Configuration(
             frozenset((1, 2)), frozenset((1, 2, 3)), learners_next=frozenset((3,)), auto_leave=True, highest_id=3
         )
-        roster = THREE.joined_by([member(3, LEARNER)], [], highest_id=3)
-        found = statuses(roster, configuration, {}, 0, 2, lambda raft_id: raft_id != 1)
+        membership = THREE.joined_by([member(3, LEARNER)], [], highest_id=3)
+        found = statuses(membership, configuration, {}, 0, 2, lambda raft_id: raft_id != 1)
         assert [
             (each.number, each.phase, each.leads, each.connected, each.lag_entries, each.blocks) for each in found
         ] == [

@@ -1,4 +1,4 @@
-"""The roster: whose raft id is whose, over all changes."""
+"""The membership: whose raft id is whose, over all changes."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role
 
 
-def raft_ids(roster: Membership) -> dict[int, int]:
+def raft_ids(membership: Membership) -> dict[int, int]:
     """Number -> raft id."""
-    return {member.number: raft_id for raft_id, member in roster.members.items()}
+    return {member.number: raft_id for raft_id, member in membership.members.items()}
 
 
 def test_founding_members_have_their_numbers_as_raft_ids() -> None:
-    roster = Membership.founding([member(5), member(2, Role.LEARNER)])
-    assert raft_ids(roster) == {5: 5, 2: 2}
-    assert roster.configuration == Configuration.of([5], [2])
-    assert roster.voters == {5}
+    membership = Membership.founding([member(5), member(2, Role.LEARNER)])
+    assert raft_ids(membership) == {5: 5, 2: 2}
+    assert membership.configuration == Configuration.of([5], [2])
+    assert membership.voters == {5}
 
 
 def test_every_later_member_has_an_id_above_all_that_were() -> None:
-    roster = THREE.joined_by([member(5), member(4)], [], highest_id=7)
-    assert raft_ids(roster) == {1: 1, 2: 2, 3: 3, 4: 8, 5: 9}
+    membership = THREE.joined_by([member(5), member(4)], [], highest_id=7)
+    assert raft_ids(membership) == {1: 1, 2: 2, 3: 3, 4: 8, 5: 9}
 
 
 def test_a_number_that_comes_back_has_a_new_id() -> None:
@@ -41,15 +41,15 @@ def test_a_member_replaced_in_one_request_has_a_new_id() -> None:
 
 
 def test_a_member_with_another_role_or_address_keeps_its_id() -> None:
-    roster = THREE.joined_by([member(2, Role.LEARNER, host="elsewhere")], [], highest_id=3)
-    assert raft_ids(roster) == {1: 1, 2: 2, 3: 3}
-    assert roster.members[2] == member(2, Role.LEARNER, host="elsewhere")
-    assert roster.voters == {1, 3}
+    membership = THREE.joined_by([member(2, Role.LEARNER, host="elsewhere")], [], highest_id=3)
+    assert raft_ids(membership) == {1: 1, 2: 2, 3: 3}
+    assert membership.members[2] == member(2, Role.LEARNER, host="elsewhere")
+    assert membership.voters == {1, 3}
 
 
 def test_the_last_of_a_number_that_joins_twice_counts() -> None:
-    roster = THREE.joined_by([member(4, host="a"), member(4, host="b")], [], highest_id=3)
-    assert roster.members[4].peer == "b:2888"
+    membership = THREE.joined_by([member(4, host="a"), member(4, host="b")], [], highest_id=3)
+    assert membership.members[4].peer == "b:2888"
 
 
 def test_who_is_not_there_leaves_without_a_trace() -> None:
@@ -57,26 +57,26 @@ def test_who_is_not_there_leaves_without_a_trace() -> None:
 
 
 def test_a_whole_list_takes_the_place_of_all() -> None:
-    roster = THREE.after([member(1), member(7)], highest_id=3)
-    assert raft_ids(roster) == {1: 1, 7: 4}
-    assert roster.former == {2: member(2), 3: member(3)}
+    membership = THREE.after([member(1), member(7)], highest_id=3)
+    assert raft_ids(membership) == {1: 1, 7: 4}
+    assert membership.former == {2: member(2), 3: member(3)}
 
 
 def test_the_former_ones_are_known_until_the_next_change() -> None:
-    roster = THREE.joined_by([], [2], highest_id=3)
-    assert roster.addresses == {1: (1, "host1:2888"), 3: (3, "host3:2888"), 2: (2, "host2:2888")}
-    assert roster.joined_by([], [], highest_id=3).addresses.keys() == {1, 3}
+    membership = THREE.joined_by([], [2], highest_id=3)
+    assert membership.addresses == {1: (1, "host1:2888"), 3: (3, "host3:2888"), 2: (2, "host2:2888")}
+    assert membership.joined_by([], [], highest_id=3).addresses.keys() == {1, 3}
 
 
 def test_members_are_found_by_number_and_by_id() -> None:
-    roster = THREE.joined_by([member(2)], [2], highest_id=3)
-    assert (roster.raft_id(2), roster.raft_id(9)) == (4, None)
-    assert {raft_id: each.number for raft_id, each in roster.members.items()} == {1: 1, 3: 3, 4: 2}
+    membership = THREE.joined_by([member(2)], [2], highest_id=3)
+    assert (membership.raft_id(2), membership.raft_id(9)) == (4, None)
+    assert {raft_id: each.number for raft_id, each in membership.members.items()} == {1: 1, 3: 3, 4: 2}
 
 
 def test_the_text_is_sorted_by_number() -> None:
-    roster = Membership.founding([member(10), member(9, Role.LEARNER)])
-    assert roster.text == (
+    membership = Membership.founding([member(10), member(9, Role.LEARNER)])
+    assert membership.text == (
         "server.9=host9:2888:3888:observer;host9:2181\nserver.10=host10:2888:3888:participant;host10:2181\n"
     )
 
@@ -104,21 +104,21 @@ def test_two_members_on_two_hosts_may_take_clients_on_every_interface() -> None:
     )
 
 
-rosters = st.builds(
+memberships = st.builds(
     Membership,
     st.dictionaries(st.integers(1, 2**40), members, max_size=5),
     st.dictionaries(st.integers(1, 2**40), members, max_size=2),
 )
 
 
-@given(rosters)
-def test_a_roster_comes_back_from_its_bytes(roster: Membership) -> None:
-    assert Membership.decode(roster.encode()) == roster
+@given(memberships)
+def test_a_membership_comes_back_from_its_bytes(membership: Membership) -> None:
+    assert Membership.decode(membership.encode()) == membership
 
 
-@given(rosters, st.data())
-def test_other_bytes_are_refused(roster: Membership, data: st.DataObject) -> None:
-    encoded = roster.encode()
+@given(memberships, st.data())
+def test_other_bytes_are_refused(membership: Membership, data: st.DataObject) -> None:
+    encoded = membership.encode()
     with pytest.raises(JuteError):
         Membership.decode(encoded[: data.draw(st.integers(0, len(encoded) - 1))])
     with pytest.raises(JuteError):
@@ -135,25 +135,25 @@ def test_an_unknown_role_or_a_text_that_is_none_is_refused() -> None:
 
 @given(st.lists(st.tuples(st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6))), max_size=8))
 def test_no_id_is_used_twice(changes: list[tuple[set[int], set[int]]]) -> None:
-    roster, highest_id, owners = THREE, 3, {1: 1, 2: 2, 3: 3}
+    membership, highest_id, owners = THREE, 3, {1: 1, 2: 2, 3: 3}
     for joining, leaving in changes:
-        roster = roster.joined_by([member(number) for number in joining], leaving, highest_id)
-        for raft_id, each in roster.members.items():
+        membership = membership.joined_by([member(number) for number in joining], leaving, highest_id)
+        for raft_id, each in membership.members.items():
             assert owners.setdefault(raft_id, each.number) == each.number
-        gone = owners.keys() - roster.members.keys()
+        gone = owners.keys() - membership.members.keys()
         owners |= dict.fromkeys(gone, 0)  # whoever had it does not come back
-        highest_id = max(highest_id, *roster.members, 0)
+        highest_id = max(highest_id, *membership.members, 0)
 
 
 def test_member_zero_has_a_raft_id_and_keeps_it() -> None:
-    roster = Membership.founding(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
-    assert roster.configuration.voters == {255, 1, 2}
-    grown = roster.joined_by([Member(3, "shop_zk_3:2888", "")], [], roster.configuration.highest_id)
+    membership = Membership.founding(Member(number, f"shop_zk_{number}:2888", "") for number in (0, 1, 2))
+    assert membership.configuration.voters == {255, 1, 2}
+    grown = membership.joined_by([Member(3, "shop_zk_3:2888", "")], [], membership.configuration.highest_id)
     assert (grown.raft_id(0), grown.raft_id(3)) == (255, 256)
 
 
 def test_each_machine_has_a_loopback_address_of_its_own() -> None:
-    roster = Membership.founding(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
-    assert len(roster.members) == 2
+    membership = Membership.founding(Member(number, f"zk{number}:2888", "127.0.0.1:12181") for number in (1, 2))
+    assert len(membership.members) == 2
     with pytest.raises(BadServers, match=r"server\.1 and of server\.2"):
         Membership.founding(Member(number, f"zk:288{number}", "127.0.0.1:12181") for number in (1, 2))

@@ -44,7 +44,7 @@ def test_a_member_whose_file_lists_only_itself_is_repaired_by_the_voters_that_jo
     cell = Cell(quick_path).start()
     written = cell.write(1, 2)
     cell[1].kill()
-    cell.roster = Membership.founding([member(1)])
+    cell.membership = Membership.founding([member(1)])
     assert damage(cell[1]).endswith(REPAIRED_AT_NEXT_START)
     cell[1].start()
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
@@ -118,7 +118,7 @@ def test_a_survivor_needs_recovery_until_the_removal_of_the_other_voter_has_take
     cell.run(0.1)
     cell[1].kill()
     with closing(survivor(cell[1].directory)) as stopped:
-        assert stopped.roster.voters == ({1} if is_committed else {1, 2})
+        assert stopped.membership.voters == ({1} if is_committed else {1, 2})
         assert (stopped.needs_others, list(stopped.others)) == ((False, []) if is_committed else (True, [2]))
 
 

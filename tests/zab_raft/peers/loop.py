@@ -14,7 +14,7 @@ from twisted.internet.epollreactor import EPollReactor
 
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Table, Welcome
-from znoded.zab_raft.peers.identity import NO_CELL, NO_RAFT_ID, Identity
+from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
 
@@ -67,7 +67,7 @@ class Handler:
         self.frames: list[tuple[int, FrameKind, FrameRecord]] = []
         self.events: list[tuple[Any, ...]] = []
         self.arrived: list[tuple[InstallSnapshot, str]] = []
-        self.roster: dict[int, Welcome] = {}
+        self.membership: dict[int, Welcome] = {}
         self.wants = True
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
@@ -83,7 +83,7 @@ class Handler:
         self.events.append(("unreachable", raft_id))
 
     def welcome(self, other: Identity, seed: object) -> Welcome | None:
-        return self.roster.get(other.number)
+        return self.membership.get(other.number)
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
         return self.wants
@@ -121,7 +121,7 @@ class Member:
         **options: Any,
     ) -> None:
         path.mkdir(exist_ok=True)
-        blank = cell == NO_CELL
+        blank = cell == NO_CLUSTER
         identity = Identity(
             cell,
             number,
@@ -155,7 +155,7 @@ class Member:
 
     def enter(self, table: Table) -> Deferred[Any]:
         """What it decides as an empty member; None if it is stopped first."""
-        return self.peers.enter_cell(table).addErrback(lambda failure: failure.trap(CancelledError) and None)
+        return self.peers.enter_cluster(table).addErrback(lambda failure: failure.trap(CancelledError) and None)
 
     def stop(self) -> None:
         if not self._stopped:

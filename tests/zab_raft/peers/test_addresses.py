@@ -8,7 +8,7 @@ from twisted.internet.defer import CancelledError
 
 from tests.support.server_process import free_port
 from tests.zab_raft.peers.loop import Member
-from znoded.zab_raft.peers.identity import NO_CELL
+from znoded.zab_raft.peers.identity import NO_CLUSTER
 from znoded.zab_raft.peers.own_line import Listing
 
 
@@ -64,17 +64,17 @@ def test_a_name_with_an_underscore_is_resolved_and_each_address_tried(loop, star
     loop.run_until(lambda: first.peers.connected(2))
 
 
-@pytest.mark.parametrize(("options", "line"), [({"cell": NO_CELL}, "server.1=zk1:1:2"), ({}, "")])
+@pytest.mark.parametrize(("options", "line"), [({"cell": NO_CLUSTER}, "server.1=zk1:1:2"), ({}, "")])
 def test_an_empty_member_learns_its_line_unless_the_cluster_exists(loop, start, options, line):
-    unaware = start(3, cell=NO_CELL)
+    unaware = start(3, cell=NO_CLUSTER)
     other = start(4, configured={1: Listing("zk1:1", "server.1=zk1:1:2")}, **options)
     addresses = {2: nowhere(), 3: unaware.address, 4: other.address}
-    first = start(1, cell=NO_CELL, configured={number: Listing(each, "") for number, each in addresses.items()})
+    first = start(1, cell=NO_CLUSTER, configured={number: Listing(each, "") for number, each in addresses.items()})
     assert loop.result_of(first.peers.ask_own_line()) == line
 
 
 def test_stopping_ends_the_query(loop, start):
-    first = start(1, cell=NO_CELL, configured={2: Listing(nowhere(), "")})
+    first = start(1, cell=NO_CLUSTER, configured={2: Listing(nowhere(), "")})
     asking = first.peers.ask_own_line()
     first.stop()
     with pytest.raises(CancelledError):

@@ -52,9 +52,13 @@ LATER = WELCOME._replace(raft_id=4, founding=False)
         (3, {1: WELCOME, 2: Denied(3, "you were wiped")}, Wait("member 2 says: you were wiped")),
         (3, {1: LATER, 2: Denied(3, "you were wiped")}, Join(LATER)),
         (3, {1: LATER, 2: WELCOME}, Join(LATER)),
-        (3, {1: LATER, 2: Denied(0, "you are not in the roster here yet")}, Join(LATER)),
+        (3, {1: LATER, 2: Denied(0, "you are not in the membership here yet")}, Join(LATER)),
         (3, {1: WELCOME, 2: Denied(0, "you were removed")}, Wait("member 2 says: you were removed")),
-        (3, {1: SAME, 2: Denied(0, "you are not in the roster")}, Wait("member 2 says: you are not in the roster")),
+        (
+            3,
+            {1: SAME, 2: Denied(0, "you are not in the membership")},
+            Wait("member 2 says: you are not in the membership"),
+        ),
     ],
 )
 def test_what_the_answers_mean(number: int, answers: dict[int, Answer], decision: object) -> None:

@@ -10,14 +10,14 @@ import pytest
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.peers.gate import ADDED_AGAIN, Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
-from znoded.zab_raft.peers.identity import NO_CELL, NO_RAFT_ID, Identity, successor_id
+from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity, successor_id
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.storage.files import Files
 
 CELL = bytes(range(16))
 OWN = Identity(CELL, 1, 1, b"1" * 16)
 OTHER = Identity(CELL, 2, 2, b"2" * 16)
-BLANK = Identity(NO_CELL, 2, NO_RAFT_ID, b"2" * 16)
+BLANK = Identity(NO_CLUSTER, 2, NO_RAFT_ID, b"2" * 16)
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def test_a_blank_member_may_ask(gate: Gate) -> None:
 
 
 def test_a_blank_member_accepts_no_frames(gate: Gate) -> None:
-    gate.identity = Identity(NO_CELL, 1, NO_RAFT_ID, b"1" * 16)
+    gate.identity = Identity(NO_CLUSTER, 1, NO_RAFT_ID, b"1" * 16)
     assert "member 1 is not in a cell yet" in gate.why_not_dialler(hello(OTHER))
 
 

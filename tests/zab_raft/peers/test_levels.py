@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce, table_of
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
-from znoded.zab_raft.peers.identity import NO_CELL
+from znoded.zab_raft.peers.identity import NO_CLUSTER
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.wire import Digest, FrameKind
 
@@ -113,7 +113,7 @@ def test_the_level_of_another_cell_changes_nothing(loop: Loop, member: Make) -> 
 
 def test_a_new_cell_starts_at_the_level_that_all_founders_support(loop: Loop, member: Make) -> None:
     for number, level in ((1, CURRENT), (3, Level.BASE)):
-        founder, other = member(number, cell=NO_CELL), member(number + 1, cell=NO_CELL)
+        founder, other = member(number, cell=NO_CLUSTER), member(number + 1, cell=NO_CLUSTER)
         if level == Level.BASE:
             as_version_0_1(other)
         table = table_of(founder, other)

@@ -22,7 +22,7 @@ from znoded.zab_raft.peers import join as entering
 from znoded.zab_raft.peers.acceptor import STRANGERS_PER_HOST
 from znoded.zab_raft.peers.bootstrap import Found, Join, SeedMark, Welcome
 from znoded.zab_raft.peers.dialler import connector
-from znoded.zab_raft.peers.identity import NO_CELL, Identity, successor_id
+from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, successor_id
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 
 Make = Callable[..., Member]
@@ -177,7 +177,7 @@ def test_a_newer_member_that_leaves_is_not_dialled_any_more(loop: Loop, member: 
         ({"cell": bytes(16)[:-1] + b"\1"}, f"member 1 to cluster {CELL.hex()}"),
         ({"raft_id": 1}, "answered, but raft id 2 was expected"),
         ({"raft_id": 3}, "answered, but raft id 2 was expected"),
-        ({"cell": NO_CELL}, "member 2 has not joined a cluster yet"),
+        ({"cell": NO_CLUSTER}, "member 2 has not joined a cluster yet"),
     ],
 )
 def test_who_does_not_belong_is_refused_with_one_line_a_side(
@@ -209,7 +209,7 @@ def test_a_replaced_member_that_knows_nobody_is_told_when_it_is_dialled(loop: Lo
 
 
 def test_neither_side_warns_of_a_member_that_is_not_in_the_cell_yet(loop: Loop, member: Make) -> None:
-    first, second = member(1), member(2, cell=NO_CELL)
+    first, second = member(1), member(2, cell=NO_CLUSTER)
     with capturedLogs() as events:
         first.peers.set_members({1: (1, first.address), 2: (2, second.address)}, 2)
         loop.run_until(lambda: len(lines(events)) >= 2)
@@ -333,16 +333,16 @@ def enter(loop: Loop, *members: Member, **table: Any) -> list[list[Any]]:
 
 
 def test_the_lowest_voter_founds_and_the_others_join(loop: Loop, member: Make) -> None:
-    blank = [member(number, cell=NO_CELL) for number in (1, 2, 3)]
+    blank = [member(number, cell=NO_CLUSTER) for number in (1, 2, 3)]
     decisions = enter(loop, *blank)
     loop.run_until(lambda: decisions[0])
     assert decisions == [[Found({each.number: each.peers.identity.incarnation for each in blank})], [], []]
     founder = blank[0]
-    roster = {each.number: (each.number, each.address) for each in blank}
-    founder.handler.roster = {number: Welcome(CELL, number, True, b"roster", roster) for number in roster}
+    membership = {each.number: (each.number, each.address) for each in blank}
+    founder.handler.membership = {number: Welcome(CELL, number, True, b"roster", membership) for number in membership}
     founder.peers.adopt(Identity(CELL, 1, 1, founder.peers.identity.incarnation))
     loop.run_until(lambda: decisions[1] and decisions[2])
-    assert decisions[1] == [Join(Welcome(CELL, 2, True, b"roster", roster))]
+    assert decisions[1] == [Join(Welcome(CELL, 2, True, b"roster", membership))]
     for each in blank[1:]:
         each.peers.adopt(Identity(CELL, each.number, each.number, each.peers.identity.incarnation))
     connect(loop, *blank)
@@ -352,9 +352,9 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2)
     connect(loop, first, second)
     second.stop()
-    roster = {1: (1, first.address), 2: (2, second.address)}
-    first.handler.roster = {2: Welcome(CELL, 2, True, b"", roster)}
-    wiped = member(2, "2 anew", cell=NO_CELL)
+    membership = {1: (1, first.address), 2: (2, second.address)}
+    first.handler.membership = {2: Welcome(CELL, 2, True, b"", membership)}
+    wiped = member(2, "2 anew", cell=NO_CLUSTER)
     with capturedLogs() as events:
         decided = wiped.enter(table_of(first, wiped))
         loop.run_until(lambda: len(told(events, "have lost their data, see `znoded recover`")) == 2)
@@ -362,43 +362,43 @@ def test_a_wiped_member_is_told_what_to_do(loop: Loop, member: Make) -> None:
 
 
 def test_a_wiped_member_whose_file_lists_only_itself_joins_the_cluster_that_dials_it(loop: Loop, member: Make) -> None:
-    wiped, second = member(1, cell=NO_CELL), member(2)
+    wiped, second = member(1, cell=NO_CLUSTER), member(2)
     with capturedLogs() as events:
         (decided,) = enter(loop, wiped)
         second.peers.set_members({1: (1, wiped.address), 2: (2, second.address)}, 2)
         loop.run_until(lambda: decided or told(events, "member 2 says"))
     assert not decided
-    second.handler.roster = {1: Welcome(CELL, 3, False, b"", {})}
+    second.handler.membership = {1: Welcome(CELL, 3, False, b"", {})}
     loop.run_until(lambda: decided)
     assert decided[0].welcome.raft_id == 3
 
 
 @pytest.mark.parametrize("is_given_up", [False, True])
 def test_a_member_never_joins_the_cluster_that_was_given_up(loop: Loop, member: Make, is_given_up: bool) -> None:
-    old, asking = member(1), member(2, cell=NO_CELL)
-    old.handler.roster = {2: Welcome(CELL, 4, False, b"", {})}
+    old, asking = member(1), member(2, cell=NO_CLUSTER)
+    old.handler.membership = {2: Welcome(CELL, 4, False, b"", {})}
     with capturedLogs() as events:
         decided = asking.enter(
-            table_of(old, asking)._replace(was_member=True, given_up=CELL if is_given_up else NO_CELL)
+            table_of(old, asking)._replace(was_member=True, given_up=CELL if is_given_up else NO_CLUSTER)
         )
         loop.run_until(lambda: decided.called or told(events, "a cluster was known to member 2"))
     assert decided.called != is_given_up
 
 
 def test_an_empty_member_that_has_met_a_cluster_keeps_all_from_bootstrapping(loop: Loop, member: Make) -> None:
-    first, second = member(1), member(2, cell=NO_CELL)
+    first, second = member(1), member(2, cell=NO_CLUSTER)
     table, met = table_of(first, second), []
-    second.peers.enter_cell(table, lambda: met.append(True)).addErrback(lambda _cancelled: None)
+    second.peers.enter_cluster(table, lambda: met.append(True)).addErrback(lambda _cancelled: None)
     loop.run_until(lambda: met)
     first.stop()
     with capturedLogs() as events:
-        decided = member(1, "1 anew", cell=NO_CELL, port=first.port).enter(table)
+        decided = member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)
         loop.run_until(lambda: decided.called or len(told(events, "a cluster was known to member 2")) == 2)
     assert (decided.called, met) == (False, [True])
 
 
 def test_a_member_is_identified_at_its_address_in_the_membership(loop: Loop, member: Make) -> None:
-    first, wiped, found = member(1), member(2, cell=NO_CELL), []
+    first, wiped, found = member(1), member(2, cell=NO_CLUSTER), []
     first.peers.set_members({1: (1, first.address), 2: (2, wiped.address)}, 2)
     first.peers.identify(2).addBoth(found.append)
     loop.run_until(lambda: found)
@@ -408,7 +408,7 @@ def test_a_member_is_identified_at_its_address_in_the_membership(loop: Loop, mem
 
 def test_a_sole_voter_that_nobody_dials_founds(loop: Loop, member: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(join, "LISTEN_S", 0.01)
-    (decided,) = enter(loop, member(1, cell=NO_CELL))
+    (decided,) = enter(loop, member(1, cell=NO_CLUSTER))
     loop.run_until(lambda: decided)
     assert isinstance(decided[0], Found)
 
@@ -418,7 +418,7 @@ def test_empty_voters_wait_a_while_for_a_learner(
     loop: Loop, member: Make, monkeypatch: pytest.MonkeyPatch, comes: bool
 ) -> None:
     monkeypatch.setattr(join, "LEARNERS_S", 600 if comes else 0.01)
-    first, second, learner = (member(number, cell=NO_CELL) for number in (1, 2, 3))
+    first, second, learner = (member(number, cell=NO_CLUSTER) for number in (1, 2, 3))
     table = table_of(first, second, learner, voters={1, 2})
     learner.stop()
     with capturedLogs() as events:
@@ -427,29 +427,29 @@ def test_empty_voters_wait_a_while_for_a_learner(
         loop.run_until(lambda: decided.called or told(events, "learner 3 did not answer"))
         assert not decided.called
         if comes:
-            learner = member(3, cell=NO_CELL, port=learner.port)
+            learner = member(3, cell=NO_CLUSTER, port=learner.port)
             learner.enter(table._replace(seed=SeedMark(b"h" * 16, 9)))
             loop.run_until(lambda: told(events, "the newest seed is at member 3"))
         loop.run_until(lambda: decided.called != comes)
 
 
 def test_a_member_that_is_not_in_the_cell_waits_to_be_added(loop: Loop, member: Make) -> None:
-    first, fourth = member(1), member(4, cell=NO_CELL)
+    first, fourth = member(1), member(4, cell=NO_CLUSTER)
     with capturedLogs() as events:
         decided: list[Any] = []
         fourth.enter(table_of(first, fourth, voters={1})).addCallback(decided.append)
         loop.run_until(lambda: told(events, "member 4 is not in the cluster; add it with reconfig"))
     welcome = Welcome(CELL, 9, False, b"", {1: (1, first.address), 9: (4, fourth.address)})
-    first.handler.roster = {4: welcome}
+    first.handler.membership = {4: welcome}
     loop.run_until(lambda: decided)
     assert decided == [Join(welcome)]
 
 
 @pytest.mark.parametrize("asked", [False, True])
 def test_a_member_that_waits_to_come_in_can_be_stopped(loop: Loop, member: Make, asked: bool) -> None:
-    second = member(2, cell=NO_CELL)
+    second = member(2, cell=NO_CLUSTER)
     failures: list[Failure] = []
-    second.peers.enter_cell(table_of(member(1, cell=NO_CELL), second)).addErrback(failures.append)
+    second.peers.enter_cluster(table_of(member(1, cell=NO_CLUSTER), second)).addErrback(failures.append)
     if asked:
         loop.run_until(lambda: second.peers._entering and second.peers._entering._why)
     second.stop()
@@ -468,7 +468,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
         dialled.append(address)
         return connect_over_tcp(address, factory)
 
-    blank, closes = member(1, cell=NO_CELL, connect=connect), member(5, cell=NO_CELL)
+    blank, closes = member(1, cell=NO_CLUSTER, connect=connect), member(5, cell=NO_CLUSTER)
     monkeypatch.setattr(closes.peers, "_answer", lambda connection, *_: connection.close())
     with socket.create_server(("127.0.0.1", 0)) as silent, socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
@@ -487,7 +487,7 @@ def test_why_a_member_does_not_answer_who_wants_to_come_in_is_told_once(
 
 
 def test_two_members_with_one_number_do_not_make_a_cell(loop: Loop, member: Make) -> None:
-    blank = member(2, cell=NO_CELL), member(2, "other", cell=NO_CELL)
+    blank = member(2, cell=NO_CLUSTER), member(2, "other", cell=NO_CLUSTER)
     with capturedLogs() as events:
         blank[0].enter(table_of(blank[0])._replace(addresses={2: "", 3: blank[1].address}))
         loop.run_until(lambda: told(events, "it is member 2, not member 3"))

@@ -16,12 +16,12 @@ from znoded.member.replication import peer_port_is_open
 from znoded.net.tls.certificate_hosts import names_host
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.zab_raft.peers.handshake import Purpose, Refused
-from znoded.zab_raft.peers.identity import NO_CELL, Identity, is_pinned, new_cell_id
+from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, is_pinned, new_cluster_id
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.pinning import Pinning
 
-NEW_CELL = new_cell_id()
+NEW_CELL = new_cluster_id()
 MISMATCH = "member 2 is for billing.invalid, not for its host 127.0.0.1"
 
 
@@ -62,9 +62,9 @@ def test_another_certificate_of_the_ca_is_refused_both_ways(loop, secured, tmp_p
     assert not (tmp_path / "1/peers").exists(), "the stranger must not take the member's place"
 
 
-@pytest.mark.parametrize("cell", [NO_CELL, NEW_CELL], ids=["bootstrap", "join"])
+@pytest.mark.parametrize("cell", [NO_CLUSTER, NEW_CELL], ids=["bootstrap", "join"])
 def test_a_stranger_can_neither_bootstrap_nor_join(loop, secured, cell):
-    first, stranger = secured(1, cell=cell, configured=listing(2)), secured(2, stranger=True, cell=NO_CELL)
+    first, stranger = secured(1, cell=cell, configured=listing(2)), secured(2, stranger=True, cell=NO_CLUSTER)
     with pytest.raises(Refused, match=MISMATCH):
         dial(loop, stranger, first, Purpose.ENTER)
 
@@ -95,7 +95,7 @@ def test_a_cluster_of_the_first_release_warns_until_it_is_switched_on(loop, secu
         connect(loop, first, stranger)
     lines = [formatEvent(event) for event in events]
     assert sum("created by znoded 0.1" in line for line in lines) == sum(MISMATCH in line for line in lines) == 1
-    dial(loop, secured(3, cell=NO_CELL, configured=listing(2)), stranger, Purpose.ENTER)
+    dial(loop, secured(3, cell=NO_CLUSTER, configured=listing(2)), stranger, Purpose.ENTER)
     with pytest.raises(Refused, match=MISMATCH):
         dial(loop, secured(4, cell=CELL, verify=True, configured=listing(2)), stranger)
 

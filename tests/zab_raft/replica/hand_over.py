@@ -8,5 +8,5 @@ from znoded.zab_raft.replica.replica import Replica
 
 def hand_over(leader: Replica, number: int) -> None:
     """Let the member with this number lead. Raises Refused."""
-    leader._running.node.transfer_leader(leader.roster.raft_id(number) or NOBODY)
+    leader._running.node.transfer_leader(leader.membership.raft_id(number) or NOBODY)
     leader._driver.wake()

@@ -22,7 +22,7 @@ from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.options import CellOptions, Environment
+from znoded.zab_raft.replica.options import Environment, ReplicaOptions
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Batch, Log
@@ -144,9 +144,9 @@ class TestMember:
         cell = self._cell
         self.journal = CellJournal(self._configuration)
         self.errors = []
-        options = CellOptions(
+        options = ReplicaOptions(
             StorageOptions(str(self.directory), self.number, cell.segment_bytes, NEVER_MS, cell.checkpoint_bytes),
-            cell.roster,
+            cell.membership,
             cell.table,
             log_tail_bytes=cell.log_tail_bytes,
             batch_delays=cell.batch_delays,
@@ -225,11 +225,11 @@ class Cell:
         self.log_tail_bytes = log_tail_bytes
         self.reactor = PumpReactor()
         self.network = Network(self.reactor, directory)
-        self.roster = Membership.founding(member(number) for number in range(1, members + 1))
+        self.membership = Membership.founding(member(number) for number in range(1, members + 1))
         self.table = Table(
             b"table",
             frozenset(range(1, members + 1)),
-            {each.number: each.peer for each in self.roster.members.values()},
+            {each.number: each.peer for each in self.membership.members.values()},
         )
         self.members = {number: TestMember(self, number) for number in range(1, members + 1)}
         self._sequences: dict[int, int] = {}
@@ -255,7 +255,7 @@ class Cell:
         self.run_until(lambda: self[number].replica.leads)
 
     def join(self, number: int) -> TestMember:
-        """Start a member that is not among the founding ones; it is in no roster yet."""
+        """Start a member that is not among the founding ones; it is in no membership yet."""
         joining = self.members[number] = TestMember(self, number)
         return joining.start()
 

@@ -52,8 +52,8 @@ class CellJournal:
         self.reached = 0
         self.worked_ahead = 0
         self._configuration = configuration
-        self._founding_roster = Membership()
-        self._roster: Membership | None = None
+        self._founding_membership = Membership()
+        self._membership: Membership | None = None
         self._last: dict[bytes, int] = {}
         self._last_index = 0
         self._changed: dict[bytes, bytes | None] = {}
@@ -69,8 +69,8 @@ class CellJournal:
 
     def load(self, read_table: ReadTable) -> None:
         stored = dict(read_table(b"effects"))
-        roster = dict(read_table(b"roster")).get(b"roster")
-        self._roster = Membership.decode(roster) if roster else None
+        membership = dict(read_table(b"roster")).get(b"roster")
+        self._membership = Membership.decode(membership) if membership else None
         self.effects = [stored[key] for key in sorted(stored)]
         self._last_index = max((int.from_bytes(key) for key in stored), default=0)
         self._last = {}
@@ -94,8 +94,8 @@ class CellJournal:
     def take_changes(self) -> Changes:
         tables: dict[bytes, dict[bytes, bytes | None]] = {b"effects": self._changed}
         self._changed = {}
-        if self._roster:
-            tables[b"roster"] = {b"roster": self._roster.encode()}
+        if self._membership:
+            tables[b"roster"] = {b"roster": self._membership.encode()}
         return tables
 
     def take_everything(self) -> Changes:
@@ -111,8 +111,8 @@ class CellJournal:
     # ---- as that of a cell
 
     @property
-    def roster(self) -> Membership:
-        return self._roster or self._founding_roster
+    def membership(self) -> Membership:
+        return self._membership or self._founding_membership
 
     level = Level.BASE
     stamp_bytes = 0
@@ -126,10 +126,10 @@ class CellJournal:
         return b"level 1 rises"
 
     def digest_input(self) -> tuple[Changes, bytes]:
-        return {b"effects": dict(self._changed)}, self.roster.encode()
+        return {b"effects": dict(self._changed)}, self.membership.encode()
 
-    def bootstrap(self, roster: Membership) -> None:
-        self._founding_roster = roster
+    def bootstrap(self, membership: Membership) -> None:
+        self._founding_membership = membership
 
     def lead(self, term: int) -> list[bytes]:
         self.led.append(term)
@@ -155,9 +155,11 @@ class CellJournal:
         if int(sequence) != self._last.get(client, 0) + 1:
             return REFUSED + b"REPEATED " + command
         configuration = self._configuration()
-        roster = self.roster.after(map(_member_named, numbers), configuration.highest_id)
-        encoded = roster.encode()
-        return Plan(change(roster, configuration, MADE + _LENGTH.pack(len(encoded)) + encoded + command), roster)
+        membership = self.membership.after(map(_member_named, numbers), configuration.highest_id)
+        encoded = membership.encode()
+        return Plan(
+            change(membership, configuration, MADE + _LENGTH.pack(len(encoded)) + encoded + command), membership
+        )
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
         return REFUSED + refusal.name.encode() + b" " + command
@@ -176,8 +178,8 @@ class CellJournal:
 
     history = b"one long history"
 
-    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
-        encoded = roster.encode()
+    def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
+        encoded = membership.encode()
         begins = b"cell%d 1 %s" % (index, origin.value.encode())
         self.apply_batch(index, [MADE + _LENGTH.pack(len(encoded)) + encoded + begins])
 
@@ -191,12 +193,12 @@ class CellJournal:
         if command.startswith(MADE):
             (length,) = _LENGTH.unpack_from(command, len(MADE))
             start = len(MADE) + _LENGTH.size
-            self._roster = Membership.decode(command[start : start + length])
+            self._membership = Membership.decode(command[start : start + length])
 
 
-def membership_command(roster: Membership, _term: int) -> bytes:
-    encoded = roster.encode()
-    return MADE + _LENGTH.pack(len(encoded)) + encoded + b"id%d 1 replaces" % max(roster.members)
+def membership_command(membership: Membership, _term: int) -> bytes:
+    encoded = membership.encode()
+    return MADE + _LENGTH.pack(len(encoded)) + encoded + b"id%d 1 replaces" % max(membership.members)
 
 
 def original(command: bytes) -> bytes:

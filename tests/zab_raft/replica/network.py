@@ -200,7 +200,7 @@ class SimulatedPeers:
 
     _table: Table | None = None
 
-    def enter_cell(self, table: Table, on_met: object) -> Deferred[Decision]:
+    def enter_cluster(self, table: Table, on_met: object) -> Deferred[Decision]:
         self._table = table
         decided: Deferred[Decision] = Deferred()
         self._ask(table, decided)

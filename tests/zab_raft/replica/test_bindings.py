@@ -109,7 +109,7 @@ def test_a_backup_that_has_met_a_cluster_does_not_run_standalone(quick_path, has
     if has_met_cluster:
         cell[1].replica._startup._met_cluster()
     stop_waiting(cell[1])
-    cell.roster = Membership()
+    cell.membership = Membership()
     errors = cell[1].start().errors
     assert ["belongs to a removed or joining member" in str(each) for each in errors] == [True] * has_met_cluster
 
@@ -128,7 +128,7 @@ def test_the_directory_of_a_removed_member_rejoins_and_never_starts_a_cluster(qu
     alone.run(1)
     assert not alone[1].started.called
     stop_waiting(alone[1])
-    alone.roster = Membership()
+    alone.membership = Membership()
     assert "belongs to a cluster member" in str(alone[1].start().errors[0])
 
     cell[1].start()

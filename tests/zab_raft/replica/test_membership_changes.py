@@ -73,7 +73,7 @@ def test_member_that_comes_back_has_a_new_raft_id(quick_path: Path) -> None:
     cell.write(3, 3)
     cell.check()
     assert cell[3].replica.directory.identity.raft_id == 4
-    assert cell[1].replica.roster.members[4].number == 3
+    assert cell[1].replica.membership.members[4].number == 3
 
 
 def test_several_members_are_replaced_through_a_joint_configuration(quick_path: Path) -> None:

@@ -18,7 +18,7 @@ from znoded.zab_raft.membership.server_lines import Member
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
 
@@ -34,10 +34,10 @@ class RunningMember:
         self.number = number
         self._address = members[number - 1].peer
         self._port = ports[number]
-        roster = Membership.founding(members)
-        self._options = CellOptions(
+        membership = Membership.founding(members)
+        self._options = ReplicaOptions(
             StorageOptions(f"{directory}/{number}", number, segment_bytes=1 << 18),
-            roster,
+            membership,
             Table(bytes(32), frozenset(MEMBERS), {each.number: each.peer for each in members}),
             heartbeat_ms=20,
             election_ms=200,

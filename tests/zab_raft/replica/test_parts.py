@@ -12,7 +12,7 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.replica.leadership.elections import FIRST_DELAY_S, RANK_DELAY_S, Candidacy
 from znoded.zab_raft.replica.loop.log_writer import CATCHING_UP_FACTOR, Retention
 from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals, Proposal
-from znoded.zab_raft.replica.members.cluster_state import CellState, decode_configuration, encode_configuration
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, decode_configuration, encode_configuration
 
 IDS = st.frozensets(st.integers(1, 300), max_size=7)
 
@@ -136,11 +136,11 @@ def test_configuration_comes_back(
 
 
 def test_state_of_the_cell_comes_back() -> None:
-    roster = Membership.founding([member(1), member(2)])
-    for cell in (CellState.founding(roster), CellState.joining({3: (1, "host:2888")})):
+    membership = Membership.founding([member(1), member(2)])
+    for cell in (ClusterState.founding(membership), ClusterState.joining({3: (1, "host:2888")})):
         tables = {
             table: [(key, value) for key, value in values.items() if value is not None]
             for table, values in cell.changes().items()
         }
-        assert CellState.read(tables.__getitem__) == cell
-    assert CellState.read(lambda table: []) is None
+        assert ClusterState.read(tables.__getitem__) == cell
+    assert ClusterState.read(lambda table: []) is None

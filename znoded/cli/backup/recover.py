@@ -163,7 +163,7 @@ def _shown(survivor: QuorumLossRecovery, tree: OfflineTree, now_s: float, look: 
     yield f"committed      up to index {state.commit}, as known to this member"
     yield f"last command   {_age(survivor.last_command, now_s)}"
     yield f"resulting tree {len(tree.tree.nodes)} znodes, {len(tree.tree.sessions)} sessions, and these members:"
-    for member in sorted(survivor.roster.members.values(), key=lambda member: member.number):
+    for member in sorted(survivor.membership.members.values(), key=lambda member: member.number):
         yield f"  {member.line}"
     yield ""
     if repair := read_repair(survivor.directory):

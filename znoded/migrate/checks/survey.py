@@ -105,7 +105,7 @@ class Survey:
 
     @property
     def _members(self) -> set[int]:
-        return {each.number for each in self._replica.roster.members.values()} or {self._state.config.member}
+        return {each.number for each in self._replica.membership.members.values()} or {self._state.config.member}
 
     async def _look(self) -> Surveyed:
         """A session that begins during the survey is in no report, and is not missed."""

@@ -170,9 +170,11 @@ class Downstream:
     def _welcome(self) -> None:
         feed, backend, settings = self._feed, self._feed.backend, settings_of(self._state.config)
         oldest_index = feed.backlog.oldest.log_index
-        config, roster = self._state.config, self._state.tree.roster
+        config, membership = self._state.config, self._state.tree.roster
         members = (
-            list(Membership.decode(roster).by_number) if roster and config.cell.members and not config.is_proxy else []
+            list(Membership.decode(membership).by_number)
+            if membership and config.cell.members and not config.is_proxy
+            else []
         )
         welcome = Welcome(backend.cluster_id, oldest_index, backend.writable, settings, True, feed.proxy_id, members)
         self.is_welcomed = True

@@ -1,4 +1,4 @@
-"""Who is in the cell, and who decides."""
+"""Who is in the cluster, and who decides."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ NONE: frozenset[int] = frozenset()
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The members of a cell.
+    """The members of a cluster.
 
     While it is joint, `outgoing` are the voters before the change and every decision needs a majority of each half.
     `learners_next` are voters of the outgoing half that become learners when it is left. `auto_leave`: the leader
     leaves it as soon as it can. `highest_id` is the greatest id there ever was: an id is used once, and for ever.
 
-    A member that has not heard of its cell yet has the empty configuration.
+    A member that has not heard of its cluster yet has the empty configuration.
     """
 
     voters: frozenset[int] = NONE
@@ -30,7 +30,7 @@ class Configuration:
 
     @classmethod
     def of(cls, voters: Iterable[int], learners: Iterable[int] = ()) -> Configuration:
-        """The configuration that a cell begins with."""
+        """The configuration that a cluster begins with."""
         first = frozenset(voters), frozenset(learners)
         configuration = cls(first[0], learners=first[1], highest_id=max(first[0] | first[1], default=0))
         configuration.check()

@@ -32,7 +32,7 @@ class CoreFailure(Exception):
 
 
 class InvariantBroken(CoreFailure):
-    """Something that cannot be in a correct cell: a bug here or there, or damaged storage."""
+    """Something that cannot be in a correct cluster: a bug here or there, or damaged storage."""
 
 
 class LostTail(CoreFailure):

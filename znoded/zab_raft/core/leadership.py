@@ -220,7 +220,7 @@ class Leadership:
         self._confirm_reads()
 
     def on_read_request(self, request: ReadRequest) -> None:
-        """Answer at once where the asker and this leader are a quorum, as in a cell of three.
+        """Answer at once where the asker and this leader are a quorum, as in a cluster of three.
 
         The request says what the answer to a heartbeat would: its sender was in this term when the read had come. That
         holds for the sender's own reads alone; all others may have come later.

@@ -1,4 +1,4 @@
-"""A member of a cell, as its driver sees it: calls go in, one Ready at a time comes out.
+"""A member of a cluster, as its driver sees it: calls go in, one Ready at a time comes out.
 
 The driver's part:
 
@@ -86,9 +86,9 @@ def _unless_failed(call: Callable[Concatenate[Node, P], T]) -> Callable[Concaten
 class Node:
     """One member. `stored` is the log as it is durable, `hard_state` what was stored with it.
 
-    A member of a new cell begins with a snapshot of index 0 that has the cell's first configuration, one that is to
-    join with one that has the empty configuration. `random_below(n)` gives a number from 0 to before n; equal calls in
-    equal order with equal random numbers give equal Readies.
+    A member of a new cluster begins with a snapshot of index 0 that has the cluster's first configuration, one that is
+    to join with one that has the empty configuration. `random_below(n)` gives a number from 0 to before n; equal calls
+    in equal order with equal random numbers give equal Readies.
 
     `floor` is for a member that is repaired: where its log ended before it was discarded. Until the log has reached
     that end again, the member does not campaign, and votes as if it still had the old log. For a `partner`

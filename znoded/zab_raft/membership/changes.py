@@ -1,13 +1,13 @@
-"""How the members of a cell change, as pure functions: the way of the Raft core from one roster to the next.
+"""How the members of a cluster change, as pure functions: the way of the Raft core from one membership to the next.
 
-A member that is to vote joins as a learner, since a voter that has nothing yet only weakens the cell. The leader
-promotes it when it has caught up; until then the roster already calls it a voter.
+A member that is to vote joins as a learner, since a voter that has nothing yet only weakens the cluster. The leader
+promotes it when it has caught up; until then the membership already calls it a voter.
 
 A voter leaves as a learner, too. First the voters that go are demoted, in one joint change if it is more than one; the
-roster stays as it is. Only the next entry has the client's command. A majority of the remaining voters commits that
-entry, and stores with it that the demotion is committed. So once the client has its answer, or the roster shows the
-change, those voters need the others no more, even after a crash. If the request is lost in between, the roster still
-calls the demoted members voters, and they are promoted again.
+membership stays as it is. Only the next entry has the client's command. A majority of the remaining voters commits that
+entry, and stores with it that the demotion is committed. So once the client has its answer, or the membership shows the
+change, those voters need the others no more, even after a crash. If the request is lost in between, the membership
+still calls the demoted members voters, and they are promoted again.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from znoded.zab_raft.peers.bootstrap import NO_INCARNATIONS
 CAUGHT_UP_ENTRIES = 1_000
 
 
-def change(roster: Membership, configuration: Configuration, context: bytes) -> ConfChange:
-    """What brings a configuration that is not joint to the members of `roster`, save those that are promoted later."""
-    removed = configuration.members - roster.members.keys()
-    demoted = configuration.voters - removed - roster.voters
-    added = roster.members.keys() - configuration.members
+def change(membership: Membership, configuration: Configuration, context: bytes) -> ConfChange:
+    """The change from a configuration that is not joint to `membership`, without the later promotions."""
+    removed = configuration.members - membership.members.keys()
+    demoted = configuration.voters - removed - membership.voters
+    added = membership.members.keys() - configuration.members
     steps = (
         *(Step(StepKind.REMOVE, raft_id) for raft_id in sorted(removed)),
         *(Step(StepKind.ADD_LEARNER, raft_id) for raft_id in sorted(demoted | added)),
@@ -48,11 +48,11 @@ def demotion(before: Configuration, after: Configuration) -> ConfChange | None:
     return ConfChange.of(*steps) if steps else None
 
 
-def promotion(roster: Membership, configuration: Configuration, synced: Collection[int]) -> ConfChange | None:
+def promotion(membership: Membership, configuration: Configuration, synced: Collection[int]) -> ConfChange | None:
     """The next promotion that is due: of one learner that is to vote and has caught up."""
     if configuration.joint:
         return None
-    due = configuration.learners & roster.voters & frozenset(synced)
+    due = configuration.learners & membership.voters & frozenset(synced)
     return ConfChange.of(Step(StepKind.ADD_VOTER, min(due))) if due else None
 
 
@@ -64,7 +64,7 @@ def synced(progress: Mapping[int, Progress], committed_index: int, connected: Ca
 
 
 def keeps_quorum(after: Configuration, synced: Collection[int], before: Membership, wanted: Membership) -> bool:
-    """Whether the cell goes on behind a change to this configuration and to the `wanted` roster.
+    """Whether the cluster goes on behind a change to this configuration and to the `wanted` membership.
 
     Nobody reaches a member that moves until it is started at its new address; a voter that is alone needs nobody.
     """
@@ -100,7 +100,7 @@ class MemberStatus:
 
 
 def statuses(
-    roster: Membership,
+    membership: Membership,
     configuration: Configuration,
     progress: Mapping[int, Progress],
     committed_index: int,
@@ -114,8 +114,8 @@ def statuses(
     `leader` is a raft id; `progress` is empty at a member that does not lead. `connected` is asked of itself too.
     `link_fault` says what is wrong with the network to a connected member.
     """
-    leaving = {raft_id: roster.former[raft_id] for raft_id in configuration.members & roster.former.keys()}
-    listed = sorted(roster.members.items(), key=lambda item: item[1].number)
+    leaving = {raft_id: membership.former[raft_id] for raft_id in configuration.members & membership.former.keys()}
+    listed = sorted(membership.members.items(), key=lambda item: item[1].number)
     # A leader begins with a match of 0 for everybody, which says nothing of a member that is not there to answer.
     known = {raft_id: each for raft_id, each in progress.items() if each.match_index or connected(raft_id)}
     return [
@@ -123,7 +123,7 @@ def statuses(
             number=member.number,
             raft_id=raft_id,
             role="voter" if member.role is Role.VOTER else "learner",
-            phase=(phase := _phase(roster, configuration, raft_id)),
+            phase=(phase := _phase(membership, configuration, raft_id)),
             peer=member.peer,
             client=member.client,
             leads=raft_id == leader,
@@ -137,14 +137,14 @@ def statuses(
     ]
 
 
-def _phase(roster: Membership, configuration: Configuration, raft_id: int) -> str:
-    if raft_id not in roster.members:
+def _phase(membership: Membership, configuration: Configuration, raft_id: int) -> str:
+    if raft_id not in membership.members:
         return "leaving"
     if raft_id in configuration.voters:
         return "voter"
     if raft_id in configuration.learners_next:
         return "becoming a learner"
-    return "joining" if raft_id in roster.voters else "learner"
+    return "joining" if raft_id in membership.voters else "learner"
 
 
 def _blocks(phase: str, connected: bool, link_fault: str, progress: Progress | None, committed_index: int) -> str:

@@ -1,10 +1,10 @@
-"""Who the members of a cell are: for each raft id the member's number, its addresses and its role.
+"""Who the members of a cluster are: for each raft id the member's number, its addresses and its role.
 
 A number, from 0 to 254, is what operators and clients know a member by, and may be used again. A raft id is used once:
 those of the founding members are their numbers (255 for member 0), each later one is above all that ever were. So a
 member that was removed, or lost its disk, and joins again is another one to the Raft core.
 
-The roster is replicated state: the state machine keeps it, and it changes with the changes of the configuration.
+The membership is replicated state: the state machine keeps it, and it changes with the changes of the configuration.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ class Membership:
 
     @classmethod
     def founding(cls, members: Iterable[Member]) -> Membership:
-        """The roster that a cell begins with. Raises BadServers."""
+        """The membership that a cluster begins with. Raises BadServers."""
         return cls({member.number or _FOUNDING_ID_OF_ZERO: member for member in _apart(members)})
 
     def after(self, members: Iterable[Member], highest_id: int, anew: Collection[int] = ()) -> Membership:
-        """The roster of these members. Those whose number is here keep its raft id, unless it is in `anew`.
+        """The membership of these members. Those whose number is here keep its raft id, unless it is in `anew`.
 
         `highest_id` is the greatest raft id there ever was. Raises BadServers.
         """
@@ -57,7 +57,7 @@ class Membership:
         return Membership(after, former)
 
     def joined_by(self, joining: Iterable[Member], leaving: Iterable[int], highest_id: int) -> Membership:
-        """The roster after some left, and then some joined or changed. Raises BadServers."""
+        """The membership after some left, and then some joined or changed. Raises BadServers."""
         gone = set(leaving)
         members = {number: member for number, member in self.by_number.items() if number not in gone}
         members |= {member.number: member for member in joining}
@@ -74,7 +74,7 @@ class Membership:
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration that a cell with this founding roster begins with."""
+        """The configuration that a cluster with this founding membership begins with."""
         voters = [raft_id for raft_id, member in self.members.items() if member.role is Role.VOTER]
         return Configuration.of(voters, self.members.keys() - voters)
 
@@ -100,12 +100,12 @@ class Membership:
 
     @classmethod
     def decode(cls, data: bytes) -> Membership:
-        """Raises JuteError for bytes that are no roster."""
+        """Raises JuteError for bytes that are no membership."""
         reader = Reader(data)
-        roster = cls(_read_members(reader), _read_members(reader))
+        membership = cls(_read_members(reader), _read_members(reader))
         if reader.remaining:
-            raise JuteError(f"{reader.remaining} bytes behind a roster")
-        return roster
+            raise JuteError(f"{reader.remaining} bytes behind a membership")
+        return membership
 
 
 def _apart(members: Iterable[Member]) -> list[Member]:

@@ -1,4 +1,4 @@
-"""The members of a cell in ZooKeeper's words (protocol facts 12), as configurations and reconfig requests have them:
+"""The members of a cluster in ZooKeeper's words (protocol facts 12), as configurations and reconfig requests have them:
 
     server.1=host:2888:3888:participant;host:2181
 

@@ -1,15 +1,19 @@
-"""How a blank member comes into a cell: who founds a new one, and who joins the one that is there. Pure.
+"""How a blank member comes into a cluster: who founds a new one, and who joins the one that is there. Pure.
 
-A blank member asks all others of its table, in rounds. If any welcomes it, it joins that cell, unless another denies it
-the same raft id: each knows what it has seen, and one alone may have seen that the id belongs to a disk that was lost.
-The lowest-numbered voter founds a new cell when all voters are there, blank, and agree on who votes. A majority would
-not do: those whose disks were lost are blank too, and the one that they do not reach may be all that is left of a cell.
+A blank member asks all others of its table, in rounds. If any welcomes it, it joins that cluster, unless another denies
+it the same raft id: each knows what it has seen, and one alone may have seen that the id belongs to a disk that was
+lost.
+The lowest-numbered voter founds a new cluster when all voters are there, blank, and agree on who votes. A majority
+would not do: those whose disks were lost are blank too, and the one that they do not reach may be all that is left of a
+cluster.
 Two members agree if their tables are equal, or if they have the same voters and reach the same directories at their
-addresses. All else in the founder's table becomes the cell's.
-A blank member that knows of a cell takes no part in a founding, so members that are wiped in turn start no second one.
+addresses. All else in the founder's table becomes the cluster's.
+A blank member that knows of a cluster takes no part in a founding, so members that are wiped in turn start no second
+one.
 
 A member whose directory is a seed (a state from a backup, an import or a standalone server) counts as blank, so it can
-no more split a living cell than an empty one. But the member with the highest seed founds the cell, not the lowest.
+no more split a living cluster than an empty one. But the member with the highest seed founds the cluster, not the
+lowest.
 Zxids say which seed is newer only within one history: between seeds of different ones, the operator has to choose.
 """
 
@@ -25,7 +29,7 @@ from typing import NamedTuple
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.core.conf_change import encode_bindings, read_bindings
 from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
-from znoded.zab_raft.peers.identity import NO_CELL
+from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
@@ -47,9 +51,9 @@ class Table(NamedTuple):
 
     `voters` are member numbers; `addresses` are member number -> "host:port", all members, its own included.
     `seed` is where this member's seed ends, if it has one. `was_standalone`: the seed is the directory that a
-    standalone server ran on. `was_member`: the directory has been in a cell, or has met one. `migrates`: the member has
-    `[migrate]`. The first leader decides whether the cell follows ZooKeeper, so all founders must agree on that.
-    `given_up` is a cell that the member must not join: a recovery has taken its place. `reached` is member
+    standalone server ran on. `was_member`: the directory has been in a cluster, or has met one. `migrates`: the member
+    has `[migrate]`. The first leader decides whether the cluster follows ZooKeeper, so all founders must agree on that.
+    `given_up` is a cluster that the member must not join: a recovery has taken its place. `reached` is member
     number -> incarnation, of this member and of those that answered in its last round.
     """
 
@@ -60,12 +64,12 @@ class Table(NamedTuple):
     was_standalone: bool = False
     was_member: bool = False
     migrates: bool = False
-    given_up: bytes = NO_CELL
+    given_up: bytes = NO_CLUSTER
     reached: Mapping[int, bytes] = NO_INCARNATIONS
 
     @property
     def answer(self) -> Blank | Seeded:
-        """What this member tells the others while it is in no cell."""
+        """What this member tells the others while it is in no cluster."""
         if self.was_member:
             return _WAS_MEMBER
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
@@ -82,7 +86,7 @@ class Table(NamedTuple):
         return sha256(bytes([self.migrates]) + voters).digest()
 
     def agrees_with(self, answer: Answer) -> bool:
-        """Whether this member and the one that answered may found a cell together."""
+        """Whether this member and the one that answered may found a cluster together."""
         own = self.answer
         return isinstance(answer, Blank | Seeded) and (
             answer.digest == own.digest or answer.voters == own.voters != b""
@@ -102,7 +106,7 @@ class Blank(NamedTuple):
 
 
 class Seeded(NamedTuple):
-    """An answer: I am in no cell either, but I have a seed that ends with this zxid. Needs feature level 2.
+    """An answer: I am in no cluster either, but I have a seed that ends with this zxid. Needs feature level 2.
 
     `history` and `was_standalone` (see `Table`) need level 4. `voters` is as in `Blank`.
     """
@@ -115,17 +119,17 @@ class Seeded(NamedTuple):
 
 
 class Welcome(NamedTuple):
-    """An answer: you belong to this cell under this raft id. `roster` is the one the cell was founded with, encoded.
+    """An answer: you belong to this cluster under this raft id. `membership` is the founding one, encoded.
 
-    `founding`: the member was in the cell from its beginning, and begins with the snapshot of index 0; otherwise with
-    the empty configuration. `members` is raft id -> (member number, "host:port") as of now. `bindings` is raft id ->
-    incarnation, and has the asker's; it is empty below feature level 4.
+    `founding`: the member was in the cluster from its beginning, and begins with the snapshot of index 0; otherwise
+    with the empty configuration. `members` is raft id -> (member number, "host:port") as of now. `bindings` is raft id
+    -> incarnation, and has the asker's; it is empty below feature level 4.
     """
 
     cell: bytes
     raft_id: int
     founding: bool
-    roster: bytes
+    membership: bytes
     members: Mapping[int, tuple[int, str]]
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
 
@@ -133,7 +137,7 @@ class Welcome(NamedTuple):
 class Denied(NamedTuple):
     """An answer: you may not come in, for this reason, which says what to do.
 
-    `raft_id` is what the answerer knows the member as; 0 if it is not in the roster there.
+    `raft_id` is what the answerer knows the member as; 0 if it is not in the membership there.
     """
 
     raft_id: int
@@ -141,7 +145,7 @@ class Denied(NamedTuple):
 
 
 Answer = Blank | Seeded | Welcome | Denied
-#: No table has this digest, so older versions do not found a cell with such a member either.
+#: No table has this digest, so older versions do not found a cluster with such a member either.
 _WAS_MEMBER = Blank(b"was in a cluster")
 
 ANSWER_BYTES_LIMIT = 1 << 20
@@ -195,7 +199,7 @@ def encode_answer(answer: Answer) -> bytes:
     kind = bytes([_Kind.WELCOME])
     if answer.bindings:
         kind = bytes([_Kind.WELCOME_WITH_BINDINGS]) + encode_bindings(answer.bindings.items())
-    return b"".join((kind, head, *members, answer.roster))
+    return b"".join((kind, head, *members, answer.membership))
 
 
 def decode_answer(payload: bytes) -> Answer:
@@ -247,7 +251,7 @@ def _decode_welcome(reader: Reader) -> Welcome:
 
 
 class Found(NamedTuple):
-    """Found a new cell: draw its id, make it durable, then `Peers.adopt` it. Raft ids are the member numbers.
+    """Found a new cluster: draw its id, make it durable, then `Peers.adopt` it. Raft ids are the member numbers.
 
     `incarnations` is member number -> incarnation, of this member and of those that answered.
     """

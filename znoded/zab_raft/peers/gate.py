@@ -13,7 +13,7 @@ from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import ProxyDoor
 
 #: Ends the refusal of a blank member. Peers of every release match this text, so only the log rewords it.
-NOT_IN_A_CELL_YET = "is not in a cell yet"
+NOT_JOINED_YET = "is not in a cell yet"
 #: How the verdict ends that makes a removed member rejoin. The dialler acts on this text, so it must not change.
 ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
 #: Part of the reason why a member ends that a recovery gave up. It is stored in `repair`, so it must not change.
@@ -30,12 +30,12 @@ class KnownIncarnations(Protocol):
 
 
 class Gate:
-    """What judgement rests on: who this member is, and who is in the cell.
+    """What judgement rests on: who this member is, and who is in the cluster.
 
     `members` is raft id -> (member number, "host:port"), `highest_id` the greatest raft id there ever was.
-    `on_abandoned(reason)` is called when a member of this cell turns out to have gone on without it, and
+    `on_abandoned(reason)` is called when a member of this cluster turns out to have gone on without it, and
     `on_added_again()` when one reports that this member was removed and has a new raft id. `callers` are the
-    members of a cell that have dialled this one while it was blank: number -> the address that they announced.
+    members of a cluster that have dialled this one while it was blank: number -> the address that they announced.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class Gate:
 
     @property
     def secret(self) -> bytes:
-        """The secret of the cell as it is now; its file may have been renewed."""
+        """The secret of the cluster as it is now; its file may have been renewed."""
         return bytes(self._secret)
 
     def why_not_certificate(self, other: Identity, purpose: Purpose, transport: Any, *, incoming: bool) -> str:
@@ -109,7 +109,7 @@ class Gate:
         )
 
     def why_not_versions(self, number: int, other: Versions) -> str:
-        """Why the feature levels of a member of this cell do not fit; empty if they do."""
+        """Why the feature levels of a member of this cluster do not fit; empty if they do."""
         return self.levels.why_too_old(number, other) or self.levels.adopt(number, other)
 
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
@@ -143,11 +143,11 @@ class Gate:
     def _why_not_member(self, other: Identity) -> str:
         own = self.identity
         if own.blank:
-            return f"member {own.number} {NOT_IN_A_CELL_YET}"
+            return f"member {own.number} {NOT_JOINED_YET}"
         if other.blank:
-            return f"member {other.number} {NOT_IN_A_CELL_YET}"
+            return f"member {other.number} {NOT_JOINED_YET}"
         if other.cell != own.cell:
-            return self._why_not_of_another_cell(other)
+            return self._why_not_of_another_cluster(other)
         if other.raft_id == own.raft_id:
             return f"{_name(other)} has the raft id of member {own.number}"
         if other.raft_id in self.members:
@@ -161,11 +161,11 @@ class Gate:
             )
         return self.why_not_incarnation(other, other.raft_id)
 
-    def _why_not_of_another_cell(self, other: Identity) -> str:
-        """Finds out whether this cell was given up for the other's. Only that side does: the one to end.
+    def _why_not_of_another_cluster(self, other: Identity) -> str:
+        """Finds out whether this cluster was given up for the other's. Only that side does: the one to end.
 
         The other's id tells. After a recovery by an older version, or two in a row, the survivor's incarnation does.
-        A removed member cannot give up the cell that it has left.
+        A removed member cannot give up the cluster that it has left.
         """
         cells = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "

@@ -6,7 +6,7 @@
       proof                                         ->
                                                     <-  verdict: accepted, or a reason
 
-A proof is an HMAC-SHA256 over both sides' words, under the secret that all members of a cell share and with the
+A proof is an HMAC-SHA256 over both sides' words, under the secret that all members of a cluster share and with the
 prover's part in it, so that neither a recording nor an echo proves anything. Without a secret a proof is empty. Either
 side may send a verdict with a reason, and close, in the place of what it owes. Each nonce also carries the feature
 levels of its sender (see `levels`).
@@ -45,7 +45,7 @@ class Purpose(IntEnum):
 
     FRAMES = 1
     SNAPSHOT = 2
-    #: A blank member asks for its cell.
+    #: A blank member asks for its cluster.
     ENTER = 3
     #: A proxy follows the committed commands. It has no identity, and dials whoever is at an address.
     PROXY = 4

@@ -6,9 +6,9 @@ import hashlib
 import os
 from dataclasses import dataclass
 
-CELL_ID_BYTES = 16
+CLUSTER_ID_BYTES = 16
 INCARNATION_BYTES = 16
-NO_CELL = bytes(CELL_ID_BYTES)
+NO_CLUSTER = bytes(CLUSTER_ID_BYTES)
 NO_RAFT_ID = 0
 #: The end of the id of a cluster whose peers are pinned by default; the ids of znoded 0.1 are random throughout. In the
 #: id, the mark reaches every member before it joins, and needs no field that an older version would refuse.
@@ -17,15 +17,15 @@ PINNED_MARK = b"\xd2\x70\x69\x6e\x01"
 _PREDECESSOR_BYTES = 5
 
 
-def new_cell_id(*, pinned: bool = True) -> bytes:
+def new_cluster_id(*, pinned: bool = True) -> bytes:
     """The id of a new cluster."""
     mark = PINNED_MARK if pinned else b""
-    return os.urandom(CELL_ID_BYTES - len(mark)) + mark
+    return os.urandom(CLUSTER_ID_BYTES - len(mark)) + mark
 
 
 def successor_id(cell: bytes) -> bytes:
     """The id of a new cluster that takes the place of this one. Its start tells so to the old members."""
-    return _predecessor_mark(cell) + new_cell_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
+    return _predecessor_mark(cell) + new_cluster_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
 
 
 def is_successor(cell: bytes, of: bytes) -> bool:
@@ -46,8 +46,8 @@ def is_pinned(cell: bytes) -> bool:
 class Identity:
     """`cell` and `incarnation` are 16 bytes, `number` is the member number, `raft_id` the id that is used once.
 
-    A blank member, which has not heard of its cell yet, has `NO_CELL` and `NO_RAFT_ID`. The incarnation is drawn with
-    the data directory: another one under the same raft id means that the directory was lost.
+    A blank member, which has not heard of its cluster yet, has `NO_CLUSTER` and `NO_RAFT_ID`. The incarnation is drawn
+    with the data directory: another one under the same raft id means that the directory was lost.
     """
 
     cell: bytes
@@ -57,8 +57,8 @@ class Identity:
 
     @property
     def blank(self) -> bool:
-        return self.cell == NO_CELL
+        return self.cell == NO_CLUSTER
 
 
 #: Who a proxy is, and whoever listens for proxies alone.
-NOBODY = Identity(NO_CELL, 0, NO_RAFT_ID, bytes(INCARNATION_BYTES))
+NOBODY = Identity(NO_CLUSTER, 0, NO_RAFT_ID, bytes(INCARNATION_BYTES))

@@ -1,4 +1,4 @@
-"""A blank member asks the others, in rounds, until it is clear which cell it is in."""
+"""A blank member asks the others, in rounds, until it is clear which cluster it is in."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Feature levels between members: what each one supports and allows, and what the cell requires.
+"""Feature levels between members: what each one supports and allows, and what the cluster requires.
 
 A member stores a required level in its data directory before it can receive anything of that level, so an older version
 never opens a log that it would misread. The requirement travels ahead of everything else on a connection: in the
@@ -61,13 +61,13 @@ class Levels:
 
     @property
     def allowed(self) -> int:
-        """The highest level that this member agrees to raise the cell to. It adopts a higher one that is required."""
+        """The highest level that this member lets the cluster rise to. It adopts a higher one that is required."""
         return min(self.supported, self.hold or self.supported)
 
     def keep_in(self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]) -> None:
         """Start from the level that the data directory requires. `store(level)` raises it there, or raises OSError.
 
-        `on_outdated(error)` is called when the cell requires more than this member supports.
+        `on_outdated(error)` is called when the cluster requires more than this member supports.
         """
         self.required, self.store, self.on_outdated = stored, store, on_outdated
 
@@ -93,7 +93,7 @@ class Levels:
         )
 
     def adopt(self, number: int, other: Versions) -> str:
-        """Take over what a member of this cell requires. Returns why that is impossible, or an empty string."""
+        """Take over what a member of this cluster requires. Returns why that is impossible, or an empty string."""
         if other.required > self.supported:
             error = UpgradeNeeded.for_level("the cluster", other.required, other.release)
             self.on_outdated(error)

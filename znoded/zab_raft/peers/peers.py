@@ -108,9 +108,9 @@ class PeerHandler(Protocol):
         """The connection to the member is lost, and what was sent last may be."""
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
-        """What a blank member with this seed is to be told; None if its number is not in the roster.
+        """What a blank member with this seed is to be told; None if its number is not in the membership.
 
-        Only asked of a member that is in a cell.
+        Only asked of a member that is in a cluster.
         """
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
@@ -126,7 +126,7 @@ class PeerHandler(Protocol):
         """The stream to the member ended; its source is closed."""
 
     def abandoned(self, reason: str) -> None:
-        """The cell was given up, and goes on as another one: this member must not go on."""
+        """The cluster was given up, and goes on as another one: this member must not go on."""
 
     def added_again(self) -> None:
         """This member's raft id was removed, and its number has a new one. It may be told more than once."""
@@ -249,8 +249,8 @@ class Peers:
         query.start()
         return query.answered
 
-    def enter_cell(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
-        """For a blank member: ask the others until it is clear that it is to `Found` a cell or to `Join` one.
+    def enter_cluster(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
+        """For a blank member: ask the others until it is clear that it is to `Found` a cluster or to `Join` one.
 
         It can be cancelled, and is by `stop`. For `on_met` see `Entering`.
         """
@@ -259,12 +259,12 @@ class Peers:
         return self._entering.decided.addCallback(self._entered)
 
     def adopt(self, identity: Identity) -> None:
-        """The blank member is in a cell now, and has this identity durably."""
+        """The blank member is in a cluster now, and has this identity durably."""
         self._gate.identity = identity
         self._gate.pinning.warn_if_off(identity)
 
     def set_members(self, members: Mapping[int, tuple[int, str]], highest_id: int) -> None:
-        """Who is in the cell now: raft id -> (member number, "host:port"). Its own entry may be among them.
+        """Who is in the cluster now: raft id -> (member number, "host:port"). Its own entry may be among them.
 
         Connections from and to members that were removed are closed. A raft id above `highest_id` is not refused: this
         member may not have heard of its joining yet.
@@ -449,7 +449,7 @@ class Peers:
             self._handler.added_again()
 
     def _entered(self, decision: Decision) -> Decision:
-        """A new cell starts at the highest level that all of its founders allow."""
+        """A new cluster starts at the highest level that all of its founders allow."""
         if isinstance(decision, Found):
             self.levels.require(min([self.levels.allowed, *self.levels.reported.values()]))
         elif isinstance(decision, Join) and decision.welcome.bindings:

@@ -1,1 +1,1 @@
-"""A member of a cell: its replica, which drives the Raft core, and who the members are."""
+"""A member of a cluster: its replica, which drives the Raft core, and who the members are."""

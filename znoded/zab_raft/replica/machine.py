@@ -24,13 +24,13 @@ class Refusal(Enum):
 
 
 class Plan(NamedTuple):
-    """A change of the members: for the core, with a command as its context, and the roster that it leads to.
+    """A change of the members: for the core, with a command as its context, and the membership that it leads to.
 
     `has_moved`: members whose addresses change are reached as before, since the change follows their move.
     """
 
     change: ConfChange
-    roster: Membership
+    membership: Membership
     has_moved: bool = False
 
 
@@ -45,7 +45,7 @@ class OfflineMachine(Protocol):
     """A state machine that serves nobody; its other calls are those of `StateMachine` and `MembershipPlanner`."""
 
     @property
-    def roster(self) -> Membership: ...
+    def membership(self) -> Membership: ...
 
     @property
     def loose_tables(self) -> Collection[bytes]: ...
@@ -58,7 +58,7 @@ class OfflineMachine(Protocol):
     def history(self) -> bytes:
         """The same for two states if and only if their zxids tell which is newer; see `SeedMark`."""
 
-    def bootstrap(self, roster: Membership) -> None: ...
+    def bootstrap(self, membership: Membership) -> None: ...
 
     def load(self, read_table: ReadTable) -> None: ...
 
@@ -66,8 +66,8 @@ class OfflineMachine(Protocol):
 
     def take_changes(self) -> Changes: ...
 
-    def begin_cell(self, index: int, roster: Membership, origin: Origin) -> None:
-        """Apply the first entry of a new cell with these members; a standalone one has none."""
+    def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
+        """Apply the first entry of a new cluster with these members; a standalone one has none."""
 
 
 class StateMachine(CheckpointedMachine, Protocol):
@@ -131,10 +131,10 @@ class MembershipPlanner(Protocol):
     """Knows the members that the state names, and turns a client's command into a change of them."""
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         """The members as of the last applied command; the first ones if none has told of others."""
 
-    def bootstrap(self, roster: Membership) -> None:
+    def bootstrap(self, membership: Membership) -> None:
         """The cluster began with these members. A state may be loaded after that."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
@@ -181,7 +181,7 @@ class Application(NamedTuple):
 
     machine: StateMachine
     leader: LeaderListener
-    membership: MembershipPlanner
+    planner: MembershipPlanner
     digests: DigestListener
     #: Called when the member must not go on: the process has to exit.
     on_fatal: Callable[[BaseException], None]

@@ -1,4 +1,4 @@
-"""What a member of a cell is told about itself, its cell and its limits."""
+"""What a member of a cluster is told about itself, its cluster and its limits."""
 
 from __future__ import annotations
 
@@ -31,25 +31,25 @@ LOG_BACKLOG_BYTES = 32 << 20
 WAITING_BYTES = 256 << 20
 
 
-def founding_table(roster: Membership) -> Table:
-    """What blank members compare before they found a cell."""
+def founding_table(membership: Membership) -> Table:
+    """What blank members compare before they found a cluster."""
     return Table(
-        digest=sha256(roster.encode()).digest(),
-        voters=frozenset(roster.members[raft_id].number for raft_id in roster.voters),
-        addresses={member.number: member.peer for member in roster.members.values()},
+        digest=sha256(membership.encode()).digest(),
+        voters=frozenset(membership.members[raft_id].number for raft_id in membership.voters),
+        addresses={member.number: member.peer for member in membership.members.values()},
     )
 
 
 @dataclass(frozen=True, slots=True)
-class CellOptions:
-    """`roster` and `table` are the members in the configuration, with which a cell is founded; none if standalone.
+class ReplicaOptions:
+    """`membership` and `table` are the configured members, who bootstrap a cluster; none if standalone.
 
     Of the log, `log_tail_bytes` before the checkpoint are kept for members that lag, in memory too. However far
     the checkpoint is behind, memory holds only `log_backlog_bytes` more of applied entries; the rest is read from disk.
     """
 
     storage: StorageOptions
-    roster: Membership
+    membership: Membership
     table: Table
     heartbeat_ms: int = 100
     election_ms: int = 1_000
@@ -62,8 +62,8 @@ class CellOptions:
 
     @property
     def standalone(self) -> bool:
-        """The member is the only voter of its cell and opens no peer port."""
-        return not self.roster.members
+        """The member is the only voter of its cluster and opens no peer port."""
+        return not self.membership.members
 
     @property
     def own_address(self) -> str:
@@ -82,14 +82,16 @@ class CellOptions:
         """Whether this member was started at a peer address. With a wildcard host, the port decides."""
         return listens_at(self.own_address, address)
 
-    def with_own_line(self, line: str) -> CellOptions:
+    def with_own_line(self, line: str) -> ReplicaOptions:
         """The options with this member as another member's file has it. Raises BadServers."""
-        members = self.roster.by_number
+        members = self.membership.by_number
         for named in parse_members(line):
             own = members[self.storage.member]
             members[own.number] = replace(own, peer=named.peer, client=named.client)
-        roster = Membership.founding(members.values())
-        return replace(self, roster=roster, table=founding_table(roster)._replace(migrates=self.table.migrates))
+        membership = Membership.founding(members.values())
+        return replace(
+            self, membership=membership, table=founding_table(membership)._replace(migrates=self.table.migrates)
+        )
 
     @property
     def tail_bytes(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import CellAbandoned, Excluded
+from znoded.zab_raft.errors import ClusterAbandoned, Excluded
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
@@ -94,4 +94,4 @@ class PeerEvents:
 
     def abandoned(self, reason: str) -> None:
         """What this member acknowledges from now on would be known to no one."""
-        self._driver.fail(CellAbandoned(reason))
+        self._driver.fail(ClusterAbandoned(reason))

@@ -21,7 +21,7 @@ from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.options import CellOptions, Environment
+from znoded.zab_raft.replica.options import Environment, ReplicaOptions
 from znoded.zab_raft.replica.peer_events import TRANSFER_REQUEST, PeerEvents
 from znoded.zab_raft.replica.recovery.digests import DigestStatus
 from znoded.zab_raft.replica.recovery.repair import REJOINS, note_failure
@@ -47,7 +47,7 @@ class Replica:
     """
 
     def __init__(
-        self, reactor: Reactor, options: CellOptions, make_peers: MakePeers, environment: Environment | None = None
+        self, reactor: Reactor, options: ReplicaOptions, make_peers: MakePeers, environment: Environment | None = None
     ) -> None:
         self.writable = False
         self.standalone = options.standalone
@@ -124,7 +124,7 @@ class Replica:
 
     @property
     def has_entered(self) -> bool:
-        """It is in its cell: `start` does not wait for the others any more."""
+        """It is in its cluster: `start` does not wait for the others any more."""
         return self._running is not None
 
     @property
@@ -139,7 +139,10 @@ class Replica:
             return "this member waits until its cluster accepts it" if self._startup.knows_cluster else ""
         if self._is_being_repaired:
             return "this member is being repaired and has not caught up yet"
-        if not self.configuration.members or self._running.node.id in self.configuration.learners & self.roster.voters:
+        if (
+            not self.configuration.members
+            or self._running.node.id in self.configuration.learners & self.membership.voters
+        ):
             return "this member joins the cluster and does not vote yet"
         return ""
 
@@ -208,19 +211,19 @@ class Replica:
         return self._running is not None and self._running.backpressure.is_limited
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         """The members, as of the last applied entry; none if standalone, even where the state came from a cluster."""
-        return self._running.members.roster if self._running else Membership()
+        return self._running.members.membership if self._running else Membership()
 
     @property
     def configuration(self) -> Configuration:
         """The configuration of the core, as of the last applied entry."""
-        return self._joined.members.cell.configuration
+        return self._joined.members.cluster.configuration
 
     @property
-    def founding_roster(self) -> Membership:
-        """The members that the cell began with."""
-        return self._joined.members.cell.founding_roster
+    def founding_membership(self) -> Membership:
+        """The members that the cluster began with."""
+        return self._joined.members.cluster.founding_membership
 
     def members(self) -> list[MemberStatus]:
         """What this member knows of all, for the operator: at the leader, also how far each one is."""
@@ -238,9 +241,9 @@ class Replica:
 
     @inlineCallbacks
     def start(self, application: Application) -> Generator[Deferred[Any], Any, None]:
-        """Open the directory, enter the cell if it is blank, and begin to take part.
+        """Open the directory, enter the cluster if it is blank, and begin to take part.
 
-        Fires when the member is in its cell: there may be no leader yet. A standalone member leads by then, and has
+        Fires when the member is in its cluster: there may be no leader yet. A standalone member leads by then, and has
         applied its whole log. Fails with `StorageError` or `OSError`.
         """
         self._application = application
@@ -434,7 +437,7 @@ class Replica:
 
     def _recipients(self, kind: FrameKind) -> Iterable[int]:
         node = self._joined.node
-        return {node.leader} - {NOBODY} if kind in TO_LEADER else self.roster.members.keys() - {node.id}
+        return {node.leader} - {NOBODY} if kind in TO_LEADER else self.membership.members.keys() - {node.id}
 
     def _send(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
         self._startup.peers.send(raft_id, kind, payload)

@@ -83,7 +83,7 @@ class RunningReplica:
         self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
         timings.syncs = recovered.log.syncs
 
-        self.members = members = MembershipTracker(node, recovered.cell, peers, directory, options, application)
+        self.members = members = MembershipTracker(node, recovered.cluster, peers, directory, options, application)
         events = EventLog(reactor, members.number, options.standalone)
         self.proposals = proposals = Proposals(
             node=node,
@@ -193,7 +193,7 @@ class RunningReplica:
         if number is None:
             self.handover.resign()
         else:
-            self.handover.hand_over_to(self.members.roster.raft_id(number))
+            self.handover.hand_over_to(self.members.membership.raft_id(number))
 
     def drained(self) -> Deferred[None]:
         """A standalone member waits for a slow disk. Nobody waits for a checkpoint, so not for the throttle."""

@@ -80,10 +80,10 @@ def checkpoint_pool() -> ThreadPool:
 
 
 class Increment(NamedTuple):
-    """What leads from the last checkpoint to the state that `snapshot` names; `cell` goes with it."""
+    """What leads from the last checkpoint to the state that `snapshot` names; `cluster` goes with it."""
 
     snapshot: Snapshot
-    cell: Changes
+    cluster: Changes
 
 
 class CheckpointListener(Protocol):
@@ -198,7 +198,7 @@ class Checkpointer:
             damage = self.store.damage
             try:
                 changes = self._machine.take_everything() if damage else self._machine.take_changes()
-                writing = self.in_thread(self._write, {**changes, **increment.cell}, snapshot, damage)
+                writing = self.in_thread(self._write, {**changes, **increment.cluster}, snapshot, damage)
             except Exception as error:
                 self._listener.checkpoint_crashed(error)  # what changed is not known any more; the log still has it
                 return self.idle

@@ -20,7 +20,7 @@ from znoded.feature_level import CURRENT, Level
 from znoded.platforms import lock_file
 from znoded.volume import contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
-from znoded.zab_raft.peers.identity import CELL_ID_BYTES, INCARNATION_BYTES, NO_CELL, Identity
+from znoded.zab_raft.peers.identity import CLUSTER_ID_BYTES, INCARNATION_BYTES, NO_CLUSTER, Identity
 from znoded.zab_raft.storage.files import FILE_MODE, Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, separate_log
 
@@ -39,7 +39,7 @@ SEED_STAMP = "seed-stamp"
 
 
 class Origin(Enum):
-    """Where the state of a seed comes from, which decides how the new cell's zxids go on."""
+    """Where the state of a seed comes from, which decides how the new cluster's zxids go on."""
 
     #: A backup, or a survivor of a lost quorum: later writes may be lost.
     RESTORE = "restore"
@@ -55,13 +55,13 @@ class Origin(Enum):
 class Meta:
     """What `DATA/meta` says.
 
-    `cell` is the id of the cell, 32 hexadecimal digits. `initialised` turns true when the log's first segment is
+    `cell` is the id of the cluster, 32 hexadecimal digits. `initialised` turns true when the log's first segment is
     durable: from then on, a directory without a log lost it.
 
     A member of a cluster has an `incarnation`, which is drawn with the directory (32 hexadecimal digits), and a
-    `raft_id`; before it has entered its cell, `cell` is empty and `raft_id` 0. A standalone member has neither.
+    `raft_id`; before it has entered its cluster, `cell` is empty and `raft_id` 0. A standalone member has neither.
 
-    `seed` is set while the directory holds a state that belongs to no cell yet; any member may start on it. `stamp`
+    `seed` is set while the directory holds a state that belongs to no cluster yet; any member may start on it. `stamp`
     then tells the directory that the incarnation was drawn for from a copy of it.
     """
 
@@ -78,7 +78,7 @@ class Meta:
 
     @property
     def standalone(self) -> bool:
-        """The member is the only voter of its cell and has no peers."""
+        """The member is the only voter of its cluster and has no peers."""
         return not self.incarnation
 
     def may_be_seed(self, standalone: bool) -> bool:
@@ -207,7 +207,7 @@ class DataDirectory:
     def identity(self) -> Identity:
         """Who the member is towards the others."""
         meta = self.meta
-        cell = bytes.fromhex(meta.cell) or NO_CELL
+        cell = bytes.fromhex(meta.cell) or NO_CLUSTER
         raft_id = STANDALONE_RAFT_ID if meta.standalone else meta.raft_id
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
 
@@ -225,8 +225,8 @@ class DataDirectory:
         self.set_meta(self.meta)
         self._find_log()
 
-    def enter_cell(self, cell: bytes, raft_id: int) -> None:
-        """Remember for good that the member is in this cell under this id."""
+    def enter_cluster(self, cell: bytes, raft_id: int) -> None:
+        """Remember for good that the member is in this cluster under this id."""
         self.set_meta(replace(self.meta, cell=cell.hex(), raft_id=raft_id, seed=None, stamp=""))
         with suppress(FileNotFoundError):
             os.unlink(os.path.join(self.path, SEED_STAMP))
@@ -236,7 +236,7 @@ class DataDirectory:
 
         A seed that only restarts keeps its incarnation: the cluster may have bound its id to that already.
         """
-        cell = os.urandom(CELL_ID_BYTES).hex() if standalone and not seed else ""
+        cell = os.urandom(CLUSTER_ID_BYTES).hex() if standalone and not seed else ""
         incarnation = "" if standalone else os.urandom(INCARNATION_BYTES).hex()
         stamp = self._stamp() if seed and not standalone else ""
         if stamp and (stamp, member) == (self.meta.stamp, self.meta.member):
@@ -328,11 +328,11 @@ class DataDirectory:
         # The names just made have to outlive a power cut before anything inside them counts.
         self.files.sync_directory(os.path.dirname(self.path))
         if standalone:
-            return self.set_meta(Meta(os.urandom(CELL_ID_BYTES).hex(), member, initialised=False))
+            return self.set_meta(Meta(os.urandom(CLUSTER_ID_BYTES).hex(), member, initialised=False))
         return self.set_meta(_empty_member(member))
 
     def _check_kind(self, meta: Meta, standalone: bool) -> None:
-        """A cluster member whose file lost its members must never become a second writable cell."""
+        """A cluster member whose file lost its members must never become a second writable cluster."""
         if standalone and not meta.standalone:
             raise DirectoryError(
                 f"{self.path} belongs to a cluster member; start it with that cluster's [cluster.members] in its "

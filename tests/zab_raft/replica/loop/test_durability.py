@@ -336,7 +336,7 @@ def test_member_whose_checkpoint_is_gone_is_refused(quick_path: Path) -> None:
 def test_crash_while_a_blank_member_enters_leaves_it_blank(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cell = Cell(quick_path)
     with monkeypatch.context() as patch:
-        patch.setattr("znoded.zab_raft.storage.directory.DataDirectory.enter_cell", _power_cut)
+        patch.setattr("znoded.zab_raft.storage.directory.DataDirectory.enter_cluster", _power_cut)
         for each in cell.members.values():
             each.start()
         with pytest.raises(AssertionError):

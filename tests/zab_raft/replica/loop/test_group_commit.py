@@ -11,7 +11,7 @@ from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import change_command, command
 from znoded.zab_raft.core.messages import AppendRequest
 from znoded.zab_raft.replica.loop import group_commit as gathering
-from znoded.zab_raft.replica.loop.group_commit import BUSY_ENTRIES, CROWD_COMMANDS, FULL_BATCH_COMMANDS
+from znoded.zab_raft.replica.loop.group_commit import BUSY_ENTRIES, FULL_BATCH_COMMANDS, LARGE_BATCH_COMMANDS
 
 #: Enough for all that is under way to arrive and be answered.
 MOMENT_S = 0.01
@@ -67,7 +67,7 @@ def test_a_leader_that_is_not_busy_does_not_wait(quick_path: Path, uncommitted: 
     assert batches(cell) == [commands]
 
 
-@pytest.mark.parametrize(("count", "times"), [(CROWD_COMMANDS - 1, 0), (CROWD_COMMANDS, 1)])
+@pytest.mark.parametrize(("count", "times"), [(LARGE_BATCH_COMMANDS - 1, 0), (LARGE_BATCH_COMMANDS, 1)])
 def test_machines_work_ahead_while_the_disk_has_a_crowds_writes(quick_path: Path, count: int, times: int) -> None:
     cell = with_uncommitted(quick_path, count)
     assert [each.journal.worked_ahead for each in cell.running] == [times] * 3
@@ -116,8 +116,8 @@ def just_committed(path: Path, monkeypatch: pytest.MonkeyPatch, clients: int, wr
 @pytest.mark.parametrize(
     ("committed", "expected"),
     [
-        (CROWD_COMMANDS - 1, 1),
-        (CROWD_COMMANDS, CROWD_COMMANDS * 7 // 8),
+        (LARGE_BATCH_COMMANDS - 1, 1),
+        (LARGE_BATCH_COMMANDS, LARGE_BATCH_COMMANDS * 7 // 8),
         (2 * FULL_BATCH_COMMANDS, FULL_BATCH_COMMANDS),
     ],
 )
@@ -138,10 +138,10 @@ def test_a_burst_of_one_client_is_no_crowd(quick_path: Path, monkeypatch: pytest
 
 
 def test_a_leader_gives_up_on_a_crowd_without_a_tick(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    cell = just_committed(quick_path, monkeypatch, CROWD_COMMANDS)
+    cell = just_committed(quick_path, monkeypatch, LARGE_BATCH_COMMANDS)
     gathered = propose(cell, 1)
     assert batches(cell) == []
-    cell.run(CROWD_COMMANDS * MOMENT_S)
+    cell.run(LARGE_BATCH_COMMANDS * MOMENT_S)
     assert batches(cell) == [gathered]
 
 
@@ -150,7 +150,7 @@ def test_a_change_behind_a_crowd_does_not_make_the_leader_spin(
 ) -> None:
     cell = with_uncommitted(quick_path, 0)
     replica = cell[1].replica
-    assert replica.propose(writes_of(CROWD_COMMANDS))
+    assert replica.propose(writes_of(LARGE_BATCH_COMMANDS))
     assert replica.propose_change(change_command(7, cell.next_sequence(7), "1", "2"))
     cell.run(MOMENT_S)
     turn, turns = replica._driver.turn, itertools.count()

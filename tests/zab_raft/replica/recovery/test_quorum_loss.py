@@ -14,9 +14,9 @@ from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
 from tests.zab_raft.replica.recovery.quorum_loss import BY, lose_majority, recover, survivor
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.errors import CellAbandoned, DirectoryError, LogDamaged
+from znoded.zab_raft.errors import ClusterAbandoned, DirectoryError, LogDamaged
 from znoded.zab_raft.peers.incarnations import Incarnations
-from znoded.zab_raft.replica.members.cluster_state import read_cell
+from znoded.zab_raft.replica.members.cluster_state import read_cluster_state
 from znoded.zab_raft.replica.recovery.records import Renewals
 from znoded.zab_raft.storage import checkpoint as checkpoint_module
 from znoded.zab_raft.storage import increment as increment_module
@@ -43,7 +43,7 @@ def test_survivor_goes_on_alone_with_all_it_had(quick_path: Path) -> None:
     start_alone(cell, member)
     assert set(written) <= set(member.journal.effects)
     assert member.replica.configuration.voters == {3}
-    assert [each.number for each in member.replica.roster.members.values()] == [3]
+    assert [each.number for each in member.replica.membership.members.values()] == [3]
     assert member.replica.directory.meta.cell == record.new_cell != old_cell
     assert member.replica.term > record.term
     cell.write(3, 3)
@@ -71,7 +71,7 @@ def test_changes_of_the_members_in_the_log_change_the_state_and_no_more(quick_pa
     cell = Cell(quick_path).start()
     for numbers in (["1", "2", "3", "4L"], ["1", "2", "3"], ["1", "2", "3", "5L"]):
         assert cell[1].replica.propose_change(change_command(7, cell.next_sequence(7), *numbers))
-        cell.run_until(lambda expected=len(numbers): len(cell[3].replica.roster.members) == expected)  # type: ignore[misc]
+        cell.run_until(lambda expected=len(numbers): len(cell[3].replica.membership.members) == expected)  # type: ignore[misc]
     cell.settle()
     member = lose_majority(cell)
     assert len(recover(member.directory).old_members) == 4
@@ -88,7 +88,7 @@ def test_others_join_the_new_cell_with_empty_directories(quick_path: Path) -> No
     start_alone(cell, member)
     for number in (1, 2):
         cell[number].directory = quick_path / f"new-{number}"
-        others = [str(each.number) for each in member.replica.roster.members.values()]
+        others = [str(each.number) for each in member.replica.membership.members.values()]
         assert member.replica.propose_change(change_command(7, cell.next_sequence(7), *others, str(number)))
         cell[number].start()
         cell.run_until(lambda wanted=len(others) + 1: len(member.replica.configuration.voters) == wanted)  # type: ignore[misc]
@@ -198,7 +198,7 @@ def test_member_of_the_old_cell_ends_when_it_hears_of_the_new_one(quick_path: Pa
     cell = Cell(quick_path).start()
     cell.settle()
     cell[1].replica._peer_events.abandoned("member 3 went on")
-    assert isinstance(cell[1].errors.pop(), CellAbandoned)
+    assert isinstance(cell[1].errors.pop(), ClusterAbandoned)
     assert not cell[1].replica.writable
 
 
@@ -271,7 +271,7 @@ def finish(cell: Cell, directory: Path, effects: list[bytes]) -> str:
     opened = survivor(directory)
     record = Renewals(str(directory)).of(opened.meta.cell)
     with opened._store.reading() as read_table:
-        voters = read_cell(read_table).configuration.voters
+        voters = read_cluster_state(read_table).configuration.voters
     opened.close()
     outcome = "old" if record is None else "new" if record.finished else "half"
     if outcome == "old":

@@ -14,7 +14,7 @@ from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import CellJournal
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
-from znoded.zab_raft.peers.identity import NO_CELL, Identity
+from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity
 from znoded.zab_raft.replica.members.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS
 from znoded.zab_raft.storage.files import Files
 
@@ -34,7 +34,7 @@ def cell(quick_path):
 
 
 def raft_id(cell, number):
-    return cell.leader.replica.roster.raft_id(number)
+    return cell.leader.replica.membership.raft_id(number)
 
 
 def await_role(cell, number):
@@ -67,7 +67,7 @@ def test_each_member_in_turn_comes_back_under_a_new_id(cell, loss):
         await_role(cell, number)
         assert (cell[number].directory / "replaced/first/state/data.mdb").exists() == (loss != "wiped")
     assert voters(cell, 2) == {4, 5, 6}
-    assert cell[2].replica._running.members.cell.bindings.keys() == {4, 5, 6}
+    assert cell[2].replica._running.members.cluster.bindings.keys() == {4, 5, 6}
     cell.write(2)
     cell.check()
 
@@ -160,11 +160,11 @@ def test_no_replacement_waits_in_the_log_of_a_leader_that_cannot_commit(cell):
 
 @pytest.mark.parametrize("obstacle", ["the member is connected", "nobody answers", "another process answers"])
 def test_a_second_process_with_the_same_number_evicts_nobody(cell, monkeypatch, obstacle):
-    twin = Identity(NO_CELL, 3, 0, b"t" * 16)
+    twin = Identity(NO_CLUSTER, 3, 0, b"t" * 16)
     answers = {
         "the member is connected": lambda _raft_id: succeed(twin),
         "nobody answers": lambda _raft_id: fail(ConnectionError()),
-        "another process answers": lambda _raft_id: succeed(Identity(NO_CELL, 3, 0, b"o" * 16)),
+        "another process answers": lambda _raft_id: succeed(Identity(NO_CLUSTER, 3, 0, b"o" * 16)),
     }
     monkeypatch.setattr(cell[1].replica._startup.peers, "identify", answers[obstacle])
     if obstacle != "the member is connected":

@@ -16,7 +16,7 @@ from tests.zab_raft.storage.logs import ALONE, begin, entries, ready, write
 from znoded.zab_raft.core.log import RaftLog
 from znoded.zab_raft.core.messages import size_bytes
 from znoded.zab_raft.errors import LogDamaged
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage import log as log_module
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log import Log
@@ -105,7 +105,7 @@ def test_a_long_log_that_does_not_lead_to_the_checkpoint_is_dropped(quick_path):
 
 @pytest.fixture
 def cell(tmp_path, monkeypatch):
-    monkeypatch.setattr(cell_module, "CellOptions", partial(CellOptions, log_backlog_bytes=MEMORY_BYTES))
+    monkeypatch.setattr(cell_module, "ReplicaOptions", partial(ReplicaOptions, log_backlog_bytes=MEMORY_BYTES))
     return Cell(tmp_path, log_tail_bytes=0).start()
 
 

@@ -119,7 +119,7 @@ def test_a_backup_without_its_checkpoint_does_not_start(backups: Backups, quick_
 def standalone_directory(path: Path) -> tuple[Path, list[bytes]]:
     """That of a standalone member whose last writes are only in its log, and all its writes."""
     cell = Cell(path, members=2)
-    cell.roster = Membership()
+    cell.membership = Membership()
     cell[2].start()
     cell.run_until(lambda: cell[2].replica.leads)
     written = cell.write(2, 2)
@@ -186,7 +186,7 @@ def test_a_standalone_directory_that_waited_for_a_cell_can_be_standalone_again(q
     cell = seeded(quick_path / "cell", {1: directory})
     stop_waiting(cell[1].start())
     assert read_meta(str(cell[1].directory)).seed is Origin.STANDALONE
-    cell.roster = Membership()
+    cell.membership = Membership()
     cell[1].start()
     cell.run_until(lambda: cell[1].replica.leads)
     assert set(written) <= set(cell[1].journal.effects)
@@ -212,7 +212,7 @@ def test_a_founder_that_was_cut_short_still_has_the_same_seed_as_the_others(
     directory, written = standalone_directory(quick_path / "alone")
     cell = seeded(quick_path / "cell", {1: directory, 3: directory})
     with monkeypatch.context() as patch:
-        patch.setattr(DataDirectory, "enter_cell", cut)
+        patch.setattr(DataDirectory, "enter_cluster", cut)
         for number in (3, 2, 1):
             cell[number].start()
     assert isinstance(cell[1].errors.pop(), PowerCut)

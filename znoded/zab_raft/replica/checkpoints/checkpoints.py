@@ -93,7 +93,7 @@ class Checkpoints:
             return None
         self._timings.checkpoint_began()
         self._saving_bytes = self._node.raft.log.stored.unsaved_bytes
-        return Increment(snapshot, self._members.cell.changes())
+        return Increment(snapshot, self._members.cluster.changes())
 
     def checkpoint_crashed(self, error: BaseException) -> None:
         self._driver.fail(error)

@@ -20,7 +20,7 @@ from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.loop.log_writer import LogWriter
 from znoded.zab_raft.replica.machine import StateMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, read_cluster_state
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.storage.log import Restart
 
@@ -102,7 +102,7 @@ class SnapshotTransfer:
             return  # asked for in an earlier term
         self._verifying_for.add(message.to)
         try:
-            source, cell = yield self._checkpointer.in_thread(self._open_source)
+            source, cluster = yield self._checkpointer.in_thread(self._open_source)
         except CheckpointFailed as error:
             _log.error(
                 "{error}; the snapshot for member {member} is delayed",
@@ -120,7 +120,7 @@ class SnapshotTransfer:
         if self._driver.failed or progress is None or progress.mode is not Mode.SNAPSHOT:
             source.close()
             return
-        snapshot = Snapshot(source.index, source.term, cell.configuration)
+        snapshot = Snapshot(source.index, source.term, cluster.configuration)
         self._events.snapshot_started(message.to, source.index)
         self.counts.snapshot_started(node.term, message.to)
         self._sources[message.to] = source
@@ -135,12 +135,12 @@ class SnapshotTransfer:
             others = {raft_id: each for raft_id, each in self._node.progress.items() if raft_id != self._node.id}
             self.counts.tick(self._node.term, others, self._peers.connected)
 
-    def _open_source(self) -> tuple[SpoolingSource, CellState]:
+    def _open_source(self) -> tuple[SpoolingSource, ClusterState]:
         source = self._store.source()
-        cell = CellState.read(source.read)
-        if cell is None:
+        cluster = ClusterState.read(source.read)
+        if cluster is None:
             raise CheckpointFailed(f"the checkpoint at index {source.index} has no cluster metadata")
-        return SpoolingSource(source), cell
+        return SpoolingSource(source), cluster
 
     def progressed(self, raft_id: int) -> None:
         """The member took a part of the snapshot that is streamed to it."""
@@ -194,7 +194,7 @@ class SnapshotTransfer:
             read_table = yield self._checkpointer.in_thread(self._machine.read_ahead, stored)
             if self._driver.failed:
                 return
-            self._members.load(read_cell(read_table))
+            self._members.load(read_cluster_state(read_table))
             self._machine.load(read_table)
         self.is_replaced = False
         self._log.thread.append(Restart.behind(ready))

@@ -63,9 +63,9 @@ class DiskMonitor:
 
 
 class StallDetector:
-    """Finds out that the cell has committed what this member does not apply, whatever the cause.
+    """Finds out that the cluster has committed what this member does not apply, whatever the cause.
 
-    A member that has applied nothing for an election timeout asks for a linearizable read. In an idle cell that is
+    A member that has applied nothing for an election timeout asks for a linearizable read. In an idle cluster that is
     confirmed at once. If it is not, and still nothing is applied, the member `is_stalled` until a read is confirmed.
     """
 

@@ -1,4 +1,4 @@
-"""When a leader raises the cell's feature level: as soon as every member, learners too, reports that it allows it.
+"""When a leader raises the cluster's feature level: as soon as every member, learners too, reports that it allows it.
 
 The leader first stores the level as required, which makes every peer do the same (see `peers.levels`). Only then does
 the command that raises it enter the log.

@@ -18,7 +18,7 @@ from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.loop.throttle import Throttle
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 UNLIMITED = EVERYTHING
@@ -47,7 +47,7 @@ class Backpressure:
         self,
         *,
         node: Node,
-        options: CellOptions,
+        options: ReplicaOptions,
         throttle: Throttle,
         checkpointer: Checkpointer,
         peers: Peers,

@@ -20,7 +20,7 @@ BUSY_ENTRIES = 8
 #: A batch of this many commands is proposed at once.
 FULL_BATCH_COMMANDS = 128
 #: A batch is large from this many commands on. Only after a large one does the leader wait for more.
-CROWD_COMMANDS = 32
+LARGE_BATCH_COMMANDS = 32
 #: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
 TIMEOUT_PER_WRITE_S = 100e-6
 
@@ -35,7 +35,7 @@ class GroupCommit:
         self._node = node
         self._delays = delays
         self._timer = timer
-        self._writers = BatchWindow(reactor, CROWD_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, wake)
+        self._writers = BatchWindow(reactor, LARGE_BATCH_COMMANDS, FULL_BATCH_COMMANDS, TIMEOUT_PER_WRITE_S, wake)
         self._committed_index = 0
 
     def is_over(self, waiting: int, batch_clients: int) -> bool:
@@ -44,7 +44,7 @@ class GroupCommit:
         One write is expected of each client of the last batch, so one client's burst causes no wait.
         """
         node = self._node
-        if not waiting and batch_clients < CROWD_COMMANDS:
+        if not waiting and batch_clients < LARGE_BATCH_COMMANDS:
             self._timer.note(False)
             self._committed_index = node.committed_index
             return False
@@ -53,11 +53,11 @@ class GroupCommit:
             return waiting > 0 and node.last_index == node.committed_index
         if not self._delays:
             return waiting > 0
-        is_over = self._has_gathered(node, waiting, batch_clients)
+        is_over = self._is_batch_ready(node, waiting, batch_clients)
         self._timer.note(waiting > 0 and not is_over)
         return is_over
 
-    def _has_gathered(self, node: Node, waiting: int, batch_clients: int) -> bool:
+    def _is_batch_ready(self, node: Node, waiting: int, batch_clients: int) -> bool:
         if committed := node.committed_index - self._committed_index:
             self._committed_index += committed
             if node.leader == node.id:

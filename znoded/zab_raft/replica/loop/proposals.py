@@ -21,7 +21,7 @@ from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposa
 from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.machine import Application, Plan, Refusal
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import ReplicaOptions
 
 #: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
 BATCH_BYTES_LIMIT = 1 << 20
@@ -40,10 +40,10 @@ class Proposals:
         members: MembershipTracker,
         peers: Peers,
         application: Application,
-        options: CellOptions,
+        options: ReplicaOptions,
         batch_delay: DelayTimer,
     ) -> None:
-        self.own = OwnProposals(application.membership.original, application.leader.stamp_bytes)
+        self.own = OwnProposals(application.planner.original, application.leader.stamp_bytes)
         limits = options.storage.backlog_limit_bytes, options.waiting_bytes
         self.throttle = Throttle(self.own, application.flow_of, application.weight_of, *limits)
         self.notices = CommitNotices(node, driver, options.batch_delays)
@@ -54,7 +54,7 @@ class Proposals:
         self._members = members
         self._peers = peers
         self._leader = application.leader
-        self._planner = application.membership
+        self._planner = application.planner
         self._group_commit = GroupCommit(driver.reactor, node, driver.wake, options.batch_delays, batch_delay)
         self._removal_notice = RemovalNotice(node, driver, peers.connected)
         self._batch_clients = 0  # how many clients the last batch came from
@@ -185,8 +185,8 @@ class Proposals:
         """Propose the next step of the change, or say why not. Raises Refused if it can be proposed later."""
         try:
             after = changed(node.configuration, plan.change)
-            before = plan.roster if plan.has_moved else self._planner.roster
-            if not keeps_quorum(after, self._members.synced(), before, plan.roster):
+            before = plan.membership if plan.has_moved else self._planner.membership
+            if not keeps_quorum(after, self._members.synced(), before, plan.membership):
                 return Refusal.NO_QUORUM
             if first := demotion(node.configuration, after):
                 node.propose_change(first)

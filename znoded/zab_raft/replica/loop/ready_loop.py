@@ -15,7 +15,7 @@ from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransf
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.leadership.elections import Elections
 from znoded.zab_raft.replica.loop.applier import Applier
-from znoded.zab_raft.replica.loop.group_commit import CROWD_COMMANDS
+from znoded.zab_raft.replica.loop.group_commit import LARGE_BATCH_COMMANDS
 from znoded.zab_raft.replica.loop.invariants import Invariants
 from znoded.zab_raft.replica.loop.log_reads import LogReads
 from znoded.zab_raft.replica.loop.log_writer import LogWriter
@@ -95,7 +95,7 @@ class ReadyLoop:
         if ready.must_store:
             self._log.queue.add(ready)
         self._timings.took(ready)
-        if len(ready.entries) >= CROWD_COMMANDS:
+        if len(ready.entries) >= LARGE_BATCH_COMMANDS:
             self._driver.call_soon(self._applier.work_ahead)  # not at once: the log thread has to get going first
         if ready.committed:
             self._applier.apply(node, ready.committed)

@@ -20,7 +20,7 @@ from znoded.zab_raft.peers.gate import why_replaced
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.members.replacement import Replacer
 
 _APPLICANT = Struct(">Q16s")
@@ -34,48 +34,50 @@ class Binder:
         self._replacer = replacer
         self._applicants: dict[int, bytes] = {}
 
-    def why_not(self, node: Node, cell: CellState, other: Identity, raft_id: int, seed: SeedMark | None) -> str:
+    def why_not(self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None) -> str:
         """Why a blank member does not get this id now; empty if it does. The leader is asked to make way for it."""
-        owner = self._owner(cell, raft_id)
-        has_bindings = raft_id in cell.bindings or self._peers.levels.required >= Level.SAFETY
-        if cell.bindings.get(raft_id) == other.incarnation or (not has_bindings and owner in (None, other.incarnation)):
+        owner = self._owner(cluster, raft_id)
+        has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
+        if cluster.bindings.get(raft_id) == other.incarnation or (
+            not has_bindings and owner in (None, other.incarnation)
+        ):
             return ""
-        if seed and owner is None and cell.would_lose(raft_id, seed):
+        if seed and owner is None and cluster.would_lose(raft_id, seed):
             return (
                 f"the data of member {other.number} (zxid {seed.zxid:#x}) is not in the cluster, which was "
                 "bootstrapped while that member was away; if it is not needed, empty its data directory"
             )
         applicant = _APPLICANT.pack(raft_id, other.incarnation)
         if node.role is Role.LEADER:
-            self.take_applicant(node, cell, applicant)
+            self.take_applicant(node, cluster, applicant)
         else:
             self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
-        if self._is_taken(node, cell, raft_id, other.incarnation):
+        if self._is_taken(node, cluster, raft_id, other.incarnation):
             return why_replaced(other.number, raft_id)
         return f"the leader has not recorded the data directory of member {other.number} yet"
 
-    def take_applicant(self, node: Node, cell: CellState, applicant: bytes) -> None:
+    def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:
         """A blank member asks for an id."""
         if len(applicant) != _APPLICANT.size or node.role is not Role.LEADER:
             return
         raft_id, incarnation = _APPLICANT.unpack(applicant)
-        if self._is_taken(node, cell, raft_id, incarnation):
+        if self._is_taken(node, cluster, raft_id, incarnation):
             self._replacer.asked(raft_id, incarnation)
         elif raft_id in node.configuration.learners:
             self._applicants[raft_id] = incarnation
 
-    def _owner(self, cell: CellState, raft_id: int) -> bytes | None:
-        return cell.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
+    def _owner(self, cluster: ClusterState, raft_id: int) -> bytes | None:
+        return cluster.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
 
-    def _is_taken(self, node: Node, cell: CellState, raft_id: int, incarnation: bytes) -> bool:
+    def _is_taken(self, node: Node, cluster: ClusterState, raft_id: int, incarnation: bytes) -> bool:
         """By another directory. A voter's id is never free: some directory has had it, recorded or not."""
-        owner = self._owner(cell, raft_id)
+        owner = self._owner(cluster, raft_id)
         return raft_id in node.configuration.deciders if owner is None else owner != incarnation
 
-    def due(self, node: Node, cell: CellState) -> ConfChange | None:
+    def due(self, node: Node, cluster: ClusterState) -> ConfChange | None:
         """At the leader: the change that binds what can be bound now. Applicants are forgotten, they ask again."""
         applicants, self._applicants = self._applicants, {}
-        unbound = node.configuration.members - cell.bindings.keys()
+        unbound = node.configuration.members - cluster.bindings.keys()
         if not unbound or self._peers.levels.required < Level.SAFETY:
             return None
         known = {**applicants, **self._peers.incarnations.known, node.id: self._peers.identity.incarnation}

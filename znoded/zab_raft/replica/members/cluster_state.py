@@ -1,4 +1,4 @@
-"""What the checkpoint of a cell's member knows of the cell beside the machine's state.
+"""What the checkpoint of a cluster's member knows of the cluster beside the machine's state.
 
 It is a table of the checkpoint like any of the state machine's, and becomes durable with the state it belongs to.
 """
@@ -26,9 +26,9 @@ from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, Foun
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
-CELL_TABLE = b"cell"
+CLUSTER_TABLE = b"cell"
 _CONFIGURATION = b"configuration"
-_FOUNDING_ROSTER = b"founding roster"
+_FOUNDING_MEMBERSHIP = b"founding roster"
 _ADDRESSES = b"addresses"
 _BINDINGS = b"bindings"
 _FOUNDATION = b"foundation"
@@ -41,7 +41,7 @@ Addresses = Mapping[int, tuple[int, str]]
 
 
 class Foundation(NamedTuple):
-    """A cell began with this seed, at log index `at`, and with the raft ids up to `highest_id`."""
+    """A cluster began with this seed, at log index `at`, and with the raft ids up to `highest_id`."""
 
     seed: SeedMark
     at: int
@@ -56,50 +56,50 @@ class Foundation(NamedTuple):
         return cls(SeedMark(history, zxid), at, highest_id)
 
 
-class CellState(NamedTuple):
-    """The configuration at the checkpoint's index, and the members with which the cell was founded.
+class ClusterState(NamedTuple):
+    """The configuration at the checkpoint's index, and the members with which the cluster was founded.
 
     A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
     `bindings` is raft id -> incarnation, until the id is removed. It and `foundation` need feature level 4.
     """
 
     configuration: Configuration
-    founding_roster: Membership
+    founding_membership: Membership
     addresses: Addresses
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
     foundation: Foundation | None = None
 
     @classmethod
-    def founding(cls, roster: Membership) -> CellState:
-        """How a cell with these members begins."""
-        return cls(roster.configuration, roster, {})
+    def founding(cls, membership: Membership) -> ClusterState:
+        """How a cluster with these members begins."""
+        return cls(membership.configuration, membership, {})
 
     @classmethod
-    def joining(cls, addresses: Addresses) -> CellState:
+    def joining(cls, addresses: Addresses) -> ClusterState:
         """How a member begins that joins later."""
         return cls(Configuration(), Membership(), addresses)
 
-    def bound(self, bindings: Iterable[tuple[int, bytes]]) -> CellState:
+    def bound(self, bindings: Iterable[tuple[int, bytes]]) -> ClusterState:
         """The state with these bindings too. An id that has one keeps it."""
         return self._replace(bindings={**dict(bindings), **self.bindings})
 
-    def reconfigured(self, configuration: Configuration) -> CellState:
+    def reconfigured(self, configuration: Configuration) -> ClusterState:
         """The state with this configuration, and without the bindings of ids that it has removed."""
         bindings = {raft_id: each for raft_id, each in self.bindings.items() if not configuration.has_left(raft_id)}
         return self._replace(configuration=configuration, bindings=bindings)
 
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
-        """Whether a member that was listed at the founding has a seed with more than the cell began with."""
+        """Whether a member that was listed at the founding has a seed with more than the cluster began with."""
         if self.foundation is None:
-            return raft_id in self.founding_roster.members
+            return raft_id in self.founding_membership.members
         return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)
 
     def changes(self) -> Changes:
         """What puts it into a checkpoint."""
         return {
-            CELL_TABLE: {
+            CLUSTER_TABLE: {
                 _CONFIGURATION: encode_configuration(self.configuration),
-                _FOUNDING_ROSTER: self.founding_roster.encode(),
+                _FOUNDING_MEMBERSHIP: self.founding_membership.encode(),
                 _ADDRESSES: encode_vector(sorted(self.addresses.items()), _encode_address),
                 _BINDINGS: encode_bindings(self.bindings.items()) if self.bindings else None,
                 _FOUNDATION: self.foundation.encode() if self.foundation else None,
@@ -107,26 +107,26 @@ class CellState(NamedTuple):
         }
 
     @classmethod
-    def read(cls, read_table: ReadTable) -> CellState | None:
-        """What is in a checkpoint, None if it is none of a cell."""
-        stored = dict(read_table(CELL_TABLE))
+    def read(cls, read_table: ReadTable) -> ClusterState | None:
+        """What is in a checkpoint, None if it is none of a cluster."""
+        stored = dict(read_table(CLUSTER_TABLE))
         if not stored:
             return None
         return cls(
             decode_configuration(stored[_CONFIGURATION]),
-            Membership.decode(stored[_FOUNDING_ROSTER]),
+            Membership.decode(stored[_FOUNDING_MEMBERSHIP]),
             dict(Reader(stored[_ADDRESSES]).vector(_read_address, _LEAST_ADDRESS_BYTES) or ()),
             dict(read_bindings(Reader(stored[_BINDINGS]))) if _BINDINGS in stored else {},
             Foundation.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
         )
 
 
-def read_cell(read_table: ReadTable) -> CellState:
-    """What is in a checkpoint of a cell's member. Raises LogDamaged if it is none."""
-    cell = CellState.read(read_table)
-    if cell is None:
+def read_cluster_state(read_table: ReadTable) -> ClusterState:
+    """What is in a checkpoint of a cluster's member. Raises LogDamaged if it is none."""
+    cluster = ClusterState.read(read_table)
+    if cluster is None:
         raise LogDamaged("the checkpoint is damaged or missing: it has no cluster metadata")
-    return cell
+    return cluster
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
@@ -170,8 +170,8 @@ def _read_address(reader: Reader) -> tuple[int, tuple[int, str]]:
     return reader.long(), (reader.int(), (reader.ustring() or b"").decode())
 
 
-def founding_bindings(roster: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
+def founding_bindings(membership: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
     """The raft id and the incarnation of each member that took part in the founding."""
-    for raft_id, member in roster.members.items():
+    for raft_id, member in membership.members.items():
         if member.number in found.incarnations:
             yield raft_id, found.incarnations[member.number]

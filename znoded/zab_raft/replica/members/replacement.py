@@ -55,13 +55,13 @@ class Replacer:
             self._identifying.add(raft_id)
             self._peers.identify(raft_id).addBoth(self._answered, raft_id, incarnation)
 
-    def tick(self, roster: Membership, synced: Collection[int]) -> None:
+    def tick(self, membership: Membership, synced: Collection[int]) -> None:
         """Once every heartbeat, while this member leads. `synced` are the members that are up to date."""
         node = self._node
         if self._term != node.term:
             self._term, self._absent_ticks, self._ticks_since_last = node.term, {}, 0
         self._ticks_since_last += 1
-        absent = [each for each in roster.members if each != node.id and not self._peers.is_in_contact(each)]
+        absent = [each for each in membership.members if each != node.id and not self._peers.is_in_contact(each)]
         self._absent_ticks = {each: self._absent_ticks.get(each, 0) + 1 for each in absent}
         self._warned.intersection_update(absent)
         for each in list(self._backoff_elections):
@@ -69,8 +69,8 @@ class Replacer:
                 del self._backoff_elections[each]
         identified, self._identified = self._identified, {}
         due = [each for each in identified if self._is_gone(each)]
-        if due and self._may_replace(roster, synced):
-            self._replace(roster, min(due), identified[min(due)])
+        if due and self._may_replace(membership, synced):
+            self._replace(membership, min(due), identified[min(due)])
 
     def _is_gone(self, raft_id: int) -> bool:
         needed_ticks = self._backoff_elections.get(raft_id, ABSENT_ELECTIONS) * self._election_ticks
@@ -91,18 +91,18 @@ class Replacer:
                 why=found.getErrorMessage() if isinstance(found, Failure) else "another process does",
             )
 
-    def _may_replace(self, roster: Membership, synced: Collection[int]) -> bool:
+    def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
         """Without a quorum the entry would wait in the log, and evict the old directory when that comes back."""
         configuration = self._node.configuration
-        joining = configuration.learners & roster.voters
+        joining = configuration.learners & membership.voters
         is_busy = any(not self._is_gone(each) for each in joining)
         if is_busy and self._ticks_since_last < CATCH_UP_ELECTIONS * self._election_ticks:
             return False
-        return not configuration.joint and keeps_quorum(configuration, synced, roster, roster)
+        return not configuration.joint and keeps_quorum(configuration, synced, membership, membership)
 
-    def _replace(self, roster: Membership, raft_id: int, incarnation: bytes) -> None:
-        configuration, member = self._node.configuration, roster.members[raft_id]
-        after = roster.joined_by([member], [member.number], configuration.highest_id)
+    def _replace(self, membership: Membership, raft_id: int, incarnation: bytes) -> None:
+        configuration, member = self._node.configuration, membership.members[raft_id]
+        after = membership.joined_by([member], [member.number], configuration.highest_id)
         new_id = configuration.highest_id + 1
         if not (command := self._command and self._command(after, self._node.term)):
             return

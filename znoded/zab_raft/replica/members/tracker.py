@@ -13,31 +13,31 @@ from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.bindings import Binder
-from znoded.zab_raft.replica.members.cluster_state import Addresses, CellState
+from znoded.zab_raft.replica.members.cluster_state import Addresses, ClusterState
 from znoded.zab_raft.replica.members.replacement import Replacer
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.directory import DataDirectory
 
 
 class MembershipTracker:
-    """`cell` is the cluster's metadata as of the last applied entry."""
+    """`cluster` is the cluster's metadata as of the last applied entry."""
 
     def __init__(
         self,
         node: Node,
-        cell: CellState,
+        cluster: ClusterState,
         peers: Peers,
         directory: DataDirectory,
-        options: CellOptions,
+        options: ReplicaOptions,
         application: Application,
     ) -> None:
         self._node = node
         self._peers = peers
         self._directory = directory
         self._options = options
-        self._planner = application.membership
+        self._planner = application.planner
         self._leads_in_term = -1
-        self.cell = cell
+        self.cluster = cluster
         self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
         self._binder = Binder(peers, self._replacer)
         self._standing = StandingRecorder(directory)
@@ -45,9 +45,9 @@ class MembershipTracker:
         self._moved_in_term = 0  # in which a change gave this member another peer address
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         """As of the last applied entry; empty if standalone, even where the state came from a cluster."""
-        return self._options.roster if self._options.standalone else self._planner.roster
+        return self._options.membership if self._options.standalone else self._planner.membership
 
     @property
     def leads(self) -> bool:
@@ -61,10 +61,10 @@ class MembershipTracker:
     @property
     def addresses(self) -> Addresses:
         """Where the members are, those too that are about to leave."""
-        members = self.cell.configuration.members
+        members = self.cluster.configuration.members
         if not members:
-            return self.cell.addresses  # this one joins, and has no snapshot yet
-        return {raft_id: address for raft_id, address in self.roster.addresses.items() if raft_id in members}
+            return self.cluster.addresses  # this one joins, and has no snapshot yet
+        return {raft_id: address for raft_id, address in self.membership.addresses.items() if raft_id in members}
 
     def number(self, raft_id: int) -> int:
         number, _address = self.addresses.get(raft_id, (0, ""))
@@ -83,33 +83,33 @@ class MembershipTracker:
         """What this member knows of all, for the operator: at the leader, also how far each one is."""
         node = self._node
         return statuses(
-            self.roster,
-            self.cell.configuration,
+            self.membership,
+            self.cluster.configuration,
             node.progress,
             node.committed_index,
             node.leader,
             self.is_connected,
             self._peers.fault,
-            bindings=self.cell.bindings,
+            bindings=self.cluster.bindings,
         )
 
     # ---- changes
 
     def bind(self, change: ConfChange) -> None:
         """This change is about to be applied."""
-        self.cell = self.cell.bound(change.bindings)
+        self.cluster = self.cluster.bound(change.bindings)
 
-    def load(self, cell: CellState) -> None:
+    def load(self, cluster: ClusterState) -> None:
         """A snapshot takes the place of the state."""
-        self.cell = cell
-        self._planner.bootstrap(cell.founding_roster)
+        self.cluster = cluster
+        self._planner.bootstrap(cluster.founding_membership)
 
     def changed(self) -> None:
         """The core has another configuration: the peers follow it."""
         node = self._node
-        self.cell = self.cell.reconfigured(node.configuration)
+        self.cluster = self.cluster.reconfigured(node.configuration)
         self.note_standing()
-        self._peers.incarnations.bind(self.cell.bindings, node.configuration.has_left)
+        self._peers.incarnations.bind(self.cluster.bindings, node.configuration.has_left)
         addresses = self.addresses
         # A member that is being repaired knows no others, and must not take any for removed.
         highest_id = max(node.configuration.highest_id, node.id, *addresses) if addresses else 0
@@ -134,8 +134,10 @@ class MembershipTracker:
         if not self.leads or self._options.standalone:
             return
         up_to_date = self.synced()
-        self._replacer.tick(self.roster, up_to_date)
-        change = self._binder.due(node, self.cell) or promotion(self.roster, self.cell.configuration, up_to_date)
+        self._replacer.tick(self.membership, up_to_date)
+        change = self._binder.due(node, self.cluster) or promotion(
+            self.membership, self.cluster.configuration, up_to_date
+        )
         if change:
             try:
                 node.propose_change(change)
@@ -143,28 +145,28 @@ class MembershipTracker:
                 return  # the next tick tries again
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
-        """What a blank member is told; None if its number is none of the cell, as far as is known here."""
-        if not self.roster.members:
+        """What a blank member is told; None if its number is none of the cluster, as far as is known here."""
+        if not self.membership.members:
             number = self._directory.meta.member
             return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
-        raft_id = self.roster.raft_id(other.number)
+        raft_id = self.membership.raft_id(other.number)
         if raft_id is None:
             return None
-        if why := self._binder.why_not(self._node, self.cell, other, raft_id, seed):
+        if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed):
             return Denied(raft_id, why)
-        founding = self.cell.founding_roster
+        founding = self.cluster.founding_membership
         return Welcome(
             bytes.fromhex(self._directory.meta.cell),
             raft_id,
             raft_id in founding.members,
             founding.encode(),
             self.addresses,
-            self.cell.bindings,
+            self.cluster.bindings,
         )
 
     def take_applicant(self, _raft_id: int, applicant: bytes) -> None:
         """Another member was asked for a raft id by a data directory that it is not bound to."""
-        self._binder.take_applicant(self._node, self.cell, applicant)
+        self._binder.take_applicant(self._node, self.cluster, applicant)
 
     # ---- the members' configuration files
 
@@ -178,7 +180,7 @@ class MembershipTracker:
 
     def file_reports(self) -> dict[int, bytes]:
         """What the connected members said last with `report_file`, by member number."""
-        members = self.roster.members
+        members = self.membership.members
         return {
             members[raft_id].number: report
             for raft_id, report in self._file_reports.items()

@@ -1,15 +1,15 @@
-"""Going on after the loss of a quorum: what a stopped member has, and a new cell of that member alone made out of it.
+"""Quorum-loss recovery: reads what a stopped member has, and makes a new cluster of that member alone.
 
-Whatever its log holds is taken as committed, known or not. The new cell has an id of its own, so that members of the
+Whatever its log holds is taken as committed, known or not. The new cluster has an id of its own, so that members of the
 old one and of the new one refuse each other. It is made by `StoredState.bootstrap`, so no zxid that the lost members
 may have given out is given out again.
 
 The steps, each of which is durable before the next begins:
 
     the record of it in DATA/renewals
-    the new cell's id in DATA/meta: from here on the directory is none of the old cell, and refused until all is done
-    the checkpoint: the state, the configuration and the roster of the new cell, in one
-    DATA/peers removed: whom the old cell knew
+    the new cluster's id in DATA/meta: from here on the directory is none of the old cluster, and refused until all is
+    done the checkpoint: the state, the configuration and the membership of the new cluster, in one
+    DATA/peers removed: whom the old cluster knew
     DATA/standing: there is no other voter
     the record again, as finished
 
@@ -32,7 +32,7 @@ from znoded.zab_raft.membership.standing import Standing, read_standing, write_s
 from znoded.zab_raft.peers import incarnations
 from znoded.zab_raft.peers.identity import successor_id
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState
+from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.recovery.records import Renewal, Renewals
 from znoded.zab_raft.replica.startup.from_seed import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -42,7 +42,7 @@ from znoded.zab_raft.storage.files import Files
 
 
 class By(NamedTuple):
-    """Who begins a new cell, when (ISO 8601, UTC), and with which version of the program."""
+    """Who begins a new cluster, when (ISO 8601, UTC), and with which version of the program."""
 
     time: str
     host: str
@@ -51,7 +51,7 @@ class By(NamedTuple):
 
 
 class QuorumLossRecovery(StoredState):
-    """The data directory of a stopped member of a cell, open."""
+    """The data directory of a stopped member of a cluster, open."""
 
     def __init__(self, path: str, machine: OfflineMachine, files: Files | None = None) -> None:
         """Raises StorageError, or OSError. Nothing is changed that a start would not change too."""
@@ -84,24 +84,26 @@ class QuorumLossRecovery(StoredState):
         return record if record and not record.finished else None
 
     @property
-    def roster(self) -> Membership:
+    def membership(self) -> Membership:
         """The members, as of the last entry."""
-        return self.machine.roster
+        return self.machine.membership
 
     @property
     def others(self) -> dict[int, Member]:
         """The other members by raft id, with voters whose removal is in the log but has not taken effect."""
-        leaving = {raft_id: member for raft_id, member in self.roster.former.items() if raft_id in self._other_voters}
+        leaving = {
+            raft_id: member for raft_id, member in self.membership.former.items() if raft_id in self._other_voters
+        }
         return {
             raft_id: member
-            for raft_id, member in (leaving | dict(self.roster.members)).items()
+            for raft_id, member in (leaving | dict(self.membership.members)).items()
             if raft_id != self.meta.raft_id
         }
 
     @property
     def needs_others(self) -> bool:
         """It cannot lead alone."""
-        return self.roster.voters != {self.meta.raft_id} or bool(self._other_voters)
+        return self.membership.voters != {self.meta.raft_id} or bool(self._other_voters)
 
     @property
     def _other_voters(self) -> tuple[int, ...]:
@@ -109,7 +111,7 @@ class QuorumLossRecovery(StoredState):
         return standing.other_voters if standing else ()
 
     def begin_new_cell(self, by: By) -> Renewal:
-        """Make this member the only one of a new cell, or finish that.
+        """Make this member the only one of a new cluster, or finish that.
 
         Raises StorageError or OSError: then run it again.
         """
@@ -133,12 +135,12 @@ class QuorumLossRecovery(StoredState):
 
     def _record(self, by: By) -> Renewal:
         member = self.meta.member
-        if self.meta.raft_id not in self.roster.members:
+        if self.meta.raft_id not in self.membership.members:
             raise DirectoryError(f"{self.directory.path}: member {member} was removed from the cluster")
         return Renewal(
             by.time, "", by.host, by.user, by.version, member, self.meta.raft_id, self.meta.cell,
             new_cell=successor_id(bytes.fromhex(self.meta.cell)).hex(),
-            old_members=self.roster.text.splitlines(),
+            old_members=self.membership.text.splitlines(),
             last_index=self.last_index,
             last_term=self.last_term,
             commit_index=self.hard_state.commit,
@@ -148,10 +150,10 @@ class QuorumLossRecovery(StoredState):
 
     def _store_beginning(self, record: Renewal) -> None:
         raft_id = record.raft_id
-        alone = Membership({raft_id: replace(self.roster.members[raft_id], role=Role.VOTER)})
+        alone = Membership({raft_id: replace(self.membership.members[raft_id], role=Role.VOTER)})
         configuration = Configuration(frozenset({raft_id}), highest_id=max(self.highest_id, raft_id))
-        cell = CellState(configuration, Membership(), {}, {raft_id: self.directory.identity.incarnation})
-        self.bootstrap(alone, cell, Origin.RESTORE, record.first_index, record.term)
+        cluster = ClusterState(configuration, Membership(), {}, {raft_id: self.directory.identity.incarnation})
+        self.bootstrap(alone, cluster, Origin.RESTORE, record.first_index, record.term)
 
     def _forget_peers(self) -> None:
         path = os.path.join(self.directory.path, incarnations.FILE_NAME)

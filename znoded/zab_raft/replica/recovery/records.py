@@ -1,4 +1,4 @@
-"""`DATA/renewals`: how a cell was begun anew out of this directory, after most members were lost. A record each time.
+"""`DATA/renewals`: one record for each quorum-loss recovery that made a new cluster of this directory.
 
 One JSON object a line, oldest first, and a checksum behind them. A record is durable before anything else is changed.
 """
@@ -24,11 +24,12 @@ _log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """Who made a cell of one out of what this member had of its old cell, when, and out of what.
+    """Who made a cluster of one out of what this member had of its old cluster, when, and out of what.
 
     `begun` and `finished` are times (ISO 8601, UTC); `finished` is empty until all is done. `old_members` are lines of
     ZooKeeper's configuration. `last_index`, `last_term` and `commit_index` tell what was in the log: everything behind
-    `commit_index` was not known to be committed. The new cell begins with the index and term `first_index` and `term`.
+    `commit_index` was not known to be committed. The new cluster begins with the index and term `first_index` and
+    `term`.
     """
 
     begun: str
@@ -63,11 +64,11 @@ class Renewals:
             pass
 
     def of(self, cell: str) -> Renewal | None:
-        """The record of how this cell began; None if it was founded by its members together."""
+        """The record of how this cluster began; None if it was founded by its members together."""
         return next((record for record in self._records if record.new_cell == cell), None)
 
     def put(self, record: Renewal) -> None:
-        """Add the record durably, or put it in the place of the one of the same new cell. Raises OSError."""
+        """Add the record durably, or put it in the place of the one of the same new cluster. Raises OSError."""
         records = [each for each in self._records if each.new_cell != record.new_cell]
         records.append(record)
         self._files.replace(self._path, _encode(records))
@@ -75,7 +76,7 @@ class Renewals:
 
 
 def look_for_renewal(directory: DataDirectory) -> None:
-    """Say in the log how the cell of this directory was begun anew. Raises DirectoryError if that is not finished."""
+    """Log the recovery that made this directory's cluster. Raises DirectoryError if that is not finished."""
     record = Renewals(directory.path).of(directory.meta.cell)
     if record is None:
         return

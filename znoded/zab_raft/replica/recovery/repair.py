@@ -28,8 +28,8 @@ from znoded.zab_raft.core.messages import NO_FLOOR, HardState, LogEnd
 from znoded.zab_raft.errors import (
     RESTORE_BACKUP,
     RESTORE_CLUSTER,
-    CellAbandoned,
     CheckpointDamaged,
+    ClusterAbandoned,
     DirectoryError,
     Excluded,
     FileDamaged,
@@ -37,8 +37,8 @@ from znoded.zab_raft.errors import (
     StateDiverged,
 )
 from znoded.zab_raft.membership.standing import read_standing
-from znoded.zab_raft.replica.members.cluster_state import CellState, read_cell
-from znoded.zab_raft.replica.options import CellOptions
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, read_cluster_state
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory, read_meta
@@ -90,14 +90,14 @@ def read_repair(directory: DataDirectory) -> Repair | None:
         return None
     if not text.startswith(_HEAD):
         raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
-    cell, stage, reason, (term, vote, floor) = json.loads(text[len(_HEAD) :])
-    if cell != directory.meta.cell:
-        return None  # `znoded recover` has made a new cell of the directory
+    cluster, stage, reason, (term, vote, floor) = json.loads(text[len(_HEAD) :])
+    if cluster != directory.meta.cell:
+        return None  # `znoded recover` has made a new cluster of the directory
     return Repair(Stage(stage), reason, Promises(term, vote, LogEnd(*floor)))
 
 
 @contextmanager
-def advising(options: CellOptions) -> Iterator[None]:
+def advising(options: ReplicaOptions) -> Iterator[None]:
     """Damage in a small file excludes a member that others can replace. Otherwise say what the operator can do."""
     try:
         yield
@@ -110,7 +110,7 @@ def advising(options: CellOptions) -> Iterator[None]:
 
 
 @contextmanager
-def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd | None]:
+def repairing(directory: DataDirectory, options: ReplicaOptions) -> Iterator[LogEnd | None]:
     """Around a start's reading of the checkpoint and the log. Gives the floor of a member that is being repaired.
 
     Goes on with a repair that is due. Damage that the start meets is raised with a remedy, and noted for the next one.
@@ -133,7 +133,7 @@ def repairing(directory: DataDirectory, options: CellOptions) -> Iterator[LogEnd
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
     """The running member fails: leave for its next start what that must know. False if that cannot be stored."""
     try:
-        if isinstance(error, REJOINS | CellAbandoned):
+        if isinstance(error, REJOINS | ClusterAbandoned):
             _note(directory, Stage.EXCLUDED, str(error))
         elif isinstance(error, StateDiverged):
             _note(directory, Stage.DIVERGED, str(error))
@@ -155,7 +155,7 @@ def finish_repair(directory: DataDirectory) -> None:
         _log.info("The repair is finished: this member has caught up and is a full member again")
 
 
-def _go_on(directory: DataDirectory, options: CellOptions) -> LogEnd | None:
+def _go_on(directory: DataDirectory, options: ReplicaOptions) -> LogEnd | None:
     repair = read_repair(directory)
     if repair is None:
         return None
@@ -189,7 +189,7 @@ def _is_whole(directory: DataDirectory) -> bool:
             closing(Checkpoint(directory.state_path, directory.files)) as store,
         ):
             with closing(store.source()) as source:
-                read_cell(source.read)
+                read_cluster_state(source.read)
             recovery = Recovery(directory.log_path, store.index, store.term)
             recovery.read()
             return not recovery.empty
@@ -205,7 +205,7 @@ def _discard(directory: DataDirectory, promises: Promises, segment_bytes: int) -
         directory.files, directory.state_path, set(os.listdir(directory.state_path)) & {DATA_FILE, INCREMENT_FILE}
     )
     with closing(Checkpoint(directory.state_path, directory.files)) as store:
-        store.write(CellState.joining({}).changes(), 0, 0)
+        store.write(ClusterState.joining({}).changes(), 0, 0)
     log = Log(directory.log_path, segment_bytes, directory.files)
     log.begin(1, HardState(promises.term, promises.vote, 0), 1, 0, ())
     log.close()
@@ -223,23 +223,23 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
     files.sync_directory(path)
 
 
-def _has_other_voters(options: CellOptions, cell: str | None) -> bool:
+def _has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
     """The file decides only for a member that has recorded no membership, as after an older version."""
     if options.standalone:
         return False
-    if (standing := read_standing(options.storage.data_dir, cell)) and standing.cell:
+    if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:
         return bool(standing.other_voters)
-    return bool(options.roster.voters - {options.roster.raft_id(options.storage.member)})
+    return bool(options.membership.voters - {options.membership.raft_id(options.storage.member)})
 
 
-def _is_seed(options: CellOptions) -> bool:
+def _is_seed(options: ReplicaOptions) -> bool:
     """A cluster was to begin from this directory, so no other member need have its data."""
     with suppress(DirectoryError):
         return not options.standalone and read_meta(options.storage.data_dir).may_be_seed(standalone=False)
     return False
 
 
-def _manual_remedy(options: CellOptions) -> str:
+def _manual_remedy(options: ReplicaOptions) -> str:
     return RESTORE_BACKUP if options.standalone else RESTORE_CLUSTER
 
 

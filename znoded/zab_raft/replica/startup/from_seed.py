@@ -1,9 +1,9 @@
-"""Bootstrap: the first directory of a new cell, made from a given state.
+"""Bootstrap: the first directory of a new cluster, made from a given state.
 
-A restore, an import, a standalone server that grows and a recovery all end in `StoredState.bootstrap`. The new cell
-begins with one entry, which is in the checkpoint and in no log. It has no founding members in the sense of `CellState`:
-the others enter with an empty configuration, so they vote but cannot stand for election until a snapshot has given them
-the state.
+A restore, an import, a standalone server that grows and a recovery all end in `StoredState.bootstrap`. The new cluster
+begins with one entry, which is in the checkpoint and in no log. It has no founding members in the sense of
+`ClusterState`: the others enter with an empty configuration, so they vote but cannot stand for election until a
+snapshot has given them the state.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
-from znoded.zab_raft.peers.identity import new_cell_id
+from znoded.zab_raft.peers.identity import new_cluster_id
 from znoded.zab_raft.replica.machine import OfflineMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, Foundation, founding_bindings
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, Foundation, founding_bindings
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.recovery import read_log
@@ -47,8 +47,8 @@ class StoredState:
         self._store = store
         self.machine = machine
         with store.reading() as read_table:
-            cell = CellState.read(read_table) or CellState.joining({})
-            machine.bootstrap(cell.founding_roster)
+            cluster = ClusterState.read(read_table) or ClusterState.joining({})
+            machine.bootstrap(cluster.founding_membership)
             if store.index:
                 machine.load(read_table)
         recovery = read_log(directory, store)
@@ -57,22 +57,22 @@ class StoredState:
         self.last_command = next(
             (entry.data for entry in reversed(recovery.entries) if entry.kind is EntryKind.COMMAND), b""
         )
-        self._cell = cell
-        #: The greatest raft id that the old cell gave out, as far as is known here.
-        self.highest_id = cell.configuration.highest_id
+        self._cluster = cluster
+        #: The greatest raft id that the old cluster gave out, as far as is known here.
+        self.highest_id = cluster.configuration.highest_id
         for entries in recovery.portions():
             for first_index, commands in self._runs(entries):
                 machine.apply_batch(first_index, commands)
 
-    def bootstrap(self, roster: Membership, cell: CellState, origin: Origin, index: int, term: int) -> None:
-        """Store the state as the beginning of a cell, atomically. Raises StorageError.
+    def bootstrap(self, membership: Membership, cluster: ClusterState, origin: Origin, index: int, term: int) -> None:
+        """Store the state as the beginning of a cluster, atomically. Raises StorageError.
 
         `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
         """
         # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
         self._directory.require_level(Level.SAFETY)
-        self.machine.begin_cell(index, roster, origin)
-        changes = {**self.machine.take_changes(), **cell.changes()}
+        self.machine.begin_cluster(index, membership, origin)
+        changes = {**self.machine.take_changes(), **cluster.changes()}
         self._store.write(changes, index, term)
 
     def _runs(self, entries: Sequence[Entry]) -> Iterator[tuple[int, list[bytes]]]:
@@ -97,15 +97,15 @@ class StoredState:
 
 
 class Seed(StoredState):
-    """The state of a member that is in no cell yet. After a crash in any of its calls the directory is still a seed."""
+    """The state of a member that is in no cluster yet. A crash in any call leaves the directory a seed."""
 
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(directory, store, machine)
         self._origin = origin
         self.mark = SeedMark(machine.history, machine.zxid)
-        foundation = self._cell.foundation
+        foundation = self._cluster.foundation
         # A seed that is bound already: a crash cut its bootstrap short. A restored backup has a new incarnation.
-        if foundation and bytes.fromhex(directory.meta.incarnation) in self._cell.bindings.values():
+        if foundation and bytes.fromhex(directory.meta.incarnation) in self._cluster.bindings.values():
             self.mark = foundation.seed
         log.info(
             "{path} holds a seed ({origin}) that ends with zxid {zxid:#x}",
@@ -118,16 +118,16 @@ class Seed(StoredState):
         """The table of a member that has this seed."""
         return table._replace(seed=self.mark, was_standalone=self._origin is Origin.STANDALONE)
 
-    def bootstrap_cluster(self, roster: Membership, found: Found) -> None:
-        """Make this member the first of a new cell with these members; without any, a standalone one."""
+    def bootstrap_cluster(self, membership: Membership, found: Found) -> None:
+        """Make this member the first of a new cluster with these members; without any, a standalone one."""
         directory, seed_zxid = self._directory, self.machine.zxid
-        index, configuration = self.last_index + 1, roster.configuration
-        cell = CellState(
+        index, configuration = self.last_index + 1, membership.configuration
+        cluster = ClusterState(
             configuration, Membership(), {}, foundation=Foundation(self.mark, index, configuration.highest_id)
         )
-        cell = cell.bound(founding_bindings(roster, found))
-        self.bootstrap(roster, cell, self._origin, index, self.hard_state.term + 1)
-        directory.enter_cell(new_cell_id(), roster.raft_id(directory.meta.member) or 0)
+        cluster = cluster.bound(founding_bindings(membership, found))
+        self.bootstrap(membership, cluster, self._origin, index, self.hard_state.term + 1)
+        directory.enter_cluster(new_cluster_id(), membership.raft_id(directory.meta.member) or 0)
         log.warn(
             "bootstrapped a new cluster from the seed ({origin}): zxid {before:#x} is followed by {after:#x}",
             origin=self._origin.value,
@@ -136,7 +136,7 @@ class Seed(StoredState):
         )
 
     def set_aside(self) -> None:
-        """Leave the directory empty, to join a cell that another member founded. The state is kept as a backup."""
+        """Leave the directory empty, to join a cluster that another member founded. The state is kept as a backup."""
         directory, store, files = self._directory, self._store, self._directory.files
         if self.last_index > store.index:
             store.write(self.machine.take_changes(), self.last_index, self.last_term)

@@ -21,13 +21,13 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
 from znoded.zab_raft.peers.gate import GIVEN_UP
-from znoded.zab_raft.peers.identity import NO_CELL, Identity, new_cell_id
+from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, new_cluster_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application, StateMachine
-from znoded.zab_raft.replica.members.cluster_state import CellState, founding_bindings, read_cell
-from znoded.zab_raft.replica.options import CellOptions, Environment
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, founding_bindings, read_cluster_state
+from znoded.zab_raft.replica.options import Environment, ReplicaOptions
 from znoded.zab_raft.replica.recovery.records import look_for_renewal
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
 from znoded.zab_raft.replica.recovery.repair import advising, repairing
@@ -46,11 +46,11 @@ _log = Logger()
 class Recovered(NamedTuple):
     """What a member runs on. Everything of the log that counts is durable in `log`."""
 
-    options: CellOptions
+    options: ReplicaOptions
     directory: DataDirectory
     store: Checkpoint
     peers: Peers
-    cell: CellState
+    cluster: ClusterState
     node: Node
     log: Log
     #: The parts of the log: the last index of each, and its size in bytes.
@@ -70,7 +70,7 @@ class Startup:
 
     def __init__(
         self,
-        options: CellOptions,
+        options: ReplicaOptions,
         environment: Environment,
         make_peers: MakePeers,
         handler: PeerHandler,
@@ -87,7 +87,7 @@ class Startup:
         self.floor: LogEnd | None = None
         #: This member is or was in a cluster, or has met one. It never bootstraps another.
         self.knows_cluster = False
-        self._given_up = NO_CELL
+        self._given_up = NO_CLUSTER
         self._opened = ExitStack()
         self._seed: Seed | None = None
         self._recovered: Recovered | None = None
@@ -122,9 +122,9 @@ class Startup:
         if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         table = self.options.table._replace(was_member=self.knows_cluster, given_up=self._given_up)
-        decision = yield self.peers.enter_cell(seed.listed_in(table) if seed else table, self._met_cluster)
+        decision = yield self.peers.enter_cluster(seed.listed_in(table) if seed else table, self._met_cluster)
         if seed and isinstance(decision, Found):
-            seed.bootstrap_cluster(self.options.roster, decision)
+            seed.bootstrap_cluster(self.options.membership, decision)
             self.peers.levels.require(self.directory.meta.level)
         else:
             if seed:
@@ -132,7 +132,7 @@ class Startup:
             elif self.directory.has_old_files:
                 set_aside(self.directory)
                 self._open_store(application.machine)
-            _enter(self.directory, self.store, decision, self.options.roster)
+            _enter(self.directory, self.store, decision, self.options.membership)
         del seed  # it holds a whole state in memory
         recovered = self._recover(application)
         self.peers.adopt(self.directory.identity)
@@ -194,7 +194,7 @@ class Startup:
             _log.warn("cannot record that this member has met a cluster: {error}", error=error)
 
     def _open_seed(self, machine: StateMachine) -> Seed | None:
-        """The seed in the directory, if it needs the other members; a standalone one becomes a cell at once."""
+        """The seed in the directory, if it needs the other members; a standalone one becomes a cluster at once."""
         origin = seed_origin(self.directory, self.store, self.options.storage.member, self.options.standalone)
         if origin is None:
             return None
@@ -214,10 +214,10 @@ class Startup:
         with store.reading() as read_table:
             if directory.meta.standalone:
                 # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
-                cell = CellState(Configuration.of([directory.identity.raft_id]), Membership(), {})
+                cluster = ClusterState(Configuration.of([directory.identity.raft_id]), Membership(), {})
             else:
-                cell = read_cell(read_table)
-                application.membership.bootstrap(cell.founding_roster)
+                cluster = read_cluster_state(read_table)
+                application.planner.bootstrap(cluster.founding_membership)
             if store.index:
                 application.machine.load(read_table)
         standing = read_standing(directory.path, directory.meta.cell)
@@ -226,7 +226,7 @@ class Startup:
         log = Log(directory.log_path, options.storage.segment_bytes, directory.files)
         writes = _open_log(log, recovery, options.tail_bytes)
         directory.set_initialised()
-        stored = recovery.stored(cell.configuration)
+        stored = recovery.stored(cluster.configuration)
         partner = standing.partner(floor) if standing else None
         node = Node(
             directory.identity.raft_id,
@@ -237,26 +237,26 @@ class Startup:
             floor=floor,
             partner=partner,
         )
-        return Recovered(options, directory, store, self.peers, cell, node, log, writes, self.floor is not None)
+        return Recovered(options, directory, store, self.peers, cluster, node, log, writes, self.floor is not None)
 
 
-def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, roster: Membership) -> None:
-    """Make a blank member one of a cell, durably; a crash in between leaves it blank. `roster` founds a new cell."""
+def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, membership: Membership) -> None:
+    """Put a blank member into a cluster, durably; a crash leaves it blank. `membership` is that of a new cluster."""
     if isinstance(decision, Found):
-        cell_id, raft_id = new_cell_id(), roster.raft_id(directory.meta.member) or NOBODY
-        cell = CellState.founding(roster)
+        cluster_id, raft_id = new_cluster_id(), membership.raft_id(directory.meta.member) or NOBODY
+        cluster = ClusterState.founding(membership)
         if directory.meta.level >= Level.SAFETY:
-            cell = cell.bound(founding_bindings(roster, decision))
+            cluster = cluster.bound(founding_bindings(membership, decision))
     else:
         welcome = decision.welcome
-        cell_id, raft_id = welcome.cell, welcome.raft_id
+        cluster_id, raft_id = welcome.cell, welcome.raft_id
         if welcome.founding:
-            cell = CellState.founding(Membership.decode(welcome.roster))
+            cluster = ClusterState.founding(Membership.decode(welcome.membership))
         else:
-            cell = CellState.joining(welcome.members)
-        cell = cell.bound(welcome.bindings.items())
-    store.write(cell.changes(), 0, 0)
-    directory.enter_cell(cell_id, raft_id)
+            cluster = ClusterState.joining(welcome.members)
+        cluster = cluster.bound(welcome.bindings.items())
+    store.write(cluster.changes(), 0, 0)
+    directory.enter_cluster(cluster_id, raft_id)
 
 
 def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
