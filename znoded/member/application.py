@@ -24,8 +24,8 @@ from znoded.tree.commands import (
     Command,
     with_time,
 )
-from znoded.tree.migration.begin import is_unborn
 from znoded.tree.migration.commands import begin
+from znoded.tree.migration.phases import is_unborn
 from znoded.tree.migration.state import Phase
 from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree

@@ -41,7 +41,7 @@ from znoded.tree.history.log import nothing_stored
 from znoded.tree.history.segment import ReadStored
 from znoded.tree.indexes import Indexes
 from znoded.tree.jumps import Jumps
-from znoded.tree.migration import begin
+from znoded.tree.migration import phases
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.moves import commands as move_commands
 from znoded.tree.moves.state import Moves
@@ -467,7 +467,7 @@ CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
         Op.CLOSE_SESSION: close_session,
         Command.DECIDED_RECONFIG: decided_reconfig,
         TXN: txn,
-        Op.SYNC: begin.sync,
+        Op.SYNC: phases.sync,
     }.items()
 }
 
@@ -482,7 +482,7 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     ATTACH: attach_session,
     Command.RECEIPTS: record_receipts,
     Command.SET_MEMORY: memory.set_memory,
-    **begin.INTERNAL_OPS,
+    **phases.INTERNAL_OPS,
     **move_commands.INTERNAL_OPS,
     **alarms.INTERNAL_OPS,
 }

@@ -22,9 +22,18 @@ from znoded.tree import quota
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, Command
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration import commands as ops
-from znoded.tree.migration.begin import UNBORN_ZXID, freeze
 from znoded.tree.migration.commands import Asked
-from znoded.tree.migration.phases import Listener, NoListener, diverge, drop_clients, end_link, show_config, take_over
+from znoded.tree.migration.phases import (
+    UNBORN_ZXID,
+    Listener,
+    NoListener,
+    diverge,
+    drop_clients,
+    end_link,
+    freeze,
+    show_config,
+    take_over,
+)
 from znoded.tree.migration.pieces import load_piece
 from znoded.tree.migration.state import ELSEWHERE, HELD_BYTES_LIMIT, Board, Migration, Phase
 from znoded.tree.migration.txns import Mismatch, apply_txn

@@ -1,20 +1,29 @@
-"""The changes of phase and link. Each is made by a log entry, so that every member makes it at the same place."""
+"""The changes of phase and link. Each is made by a log entry, so that every member makes it at the same place.
+
+`INTERNAL_OPS` is for a tree that is not migrating: MIGRATION_BEGIN begins a migration, and the others came too late.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
-from znoded.jute.primitives import encode_buffer
+from znoded.jute.primitives import Reader, encode_buffer, encode_ustring, readable
+from znoded.tree.commands import Command
 from znoded.tree.jumps import BLIND_JUMP, EPOCH_SHIFT, SPARE_EPOCHS, Gap
+from znoded.tree.migration.commands import BEGINNING, OPS
 from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.znode import data_of, version_of, with_data, with_version
 
 if TYPE_CHECKING:
     from znoded.jute.txns import Change, Txn
+    from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
+#: Of a cluster that follows and has nothing yet: below all of an ensemble's, and not 0, which is no config version.
+UNBORN_ZXID = 1
 _US_PER_MS = 1000
 
 
@@ -118,3 +127,43 @@ def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | No
     tree.replace(CONFIG, with_version(node, version_of(before)))
     tree.events.append((int(EventType.NODE_DATA_CHANGED), CONFIG, tree.acls.get(CONFIG)))
     tree.history.log.drop_all(tree.zxid)  # the change has no revision of its own
+
+
+def is_unborn(tree: Tree) -> bool:
+    """Whether no leader has begun a term on this tree, and it came from no seed."""
+    return not tree.cell_secret and not tree.base and tree.migration is None
+
+
+def freeze(tree: Tree, migration: Migration) -> None:
+    """Order nothing more. An ensemble that starts from the tree as it is now goes on in the next epoch."""
+    migration.phase, migration.is_holding = Phase.FROZEN, True
+    migration.link, migration.is_up = 0, False
+    migration.legacy_zxid, migration.epoch = tree.zxid, (tree.zxid >> EPOCH_SHIFT) + 1
+    migration.digest, migration.stray_writes = None, 0
+    migration.generation += 1
+
+
+def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    phase, term = Reader(record).unpack(BEGINNING)
+    if phase == Phase.FOLLOWING and is_unborn(tree):
+        tree.migration = Migration(Phase.FOLLOWING)
+        tree.move_zxid(UNBORN_ZXID)
+    elif phase == Phase.FROZEN and term == tree.term and not tree.kept and not tree.moves.unfinished():
+        # The generation is above those of earlier migrations, whose commands may still be on their way.
+        tree.migration = Migration(Phase.OWN, generation=tree.zxid, was_finished=True)
+        freeze(tree, tree.migration)
+    else:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+
+
+def sync(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
+    """op sync, which is in the log only if it was sent while ZooKeeper ordered the writes."""
+    path = Reader(command, at).ustring()
+    return encode_ustring(None if path is None else readable(path))
+
+
+def _too_late(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    raise Refused(ErrorCode.BAD_ARGUMENTS)
+
+
+INTERNAL_OPS = {int(op): _begin if op == Command.MIGRATION_BEGIN else _too_late for op in OPS}
