@@ -52,8 +52,8 @@ if TYPE_CHECKING:
 
 
 class ObservedLoop(ReadyLoop):
-    def __init__(self, looked_at: Callable[[], None], **parts: Any) -> None:
-        super().__init__(**parts)
+    def __init__(self, looked_at: Callable[[], None], *arguments: Any, **parts: Any) -> None:
+        super().__init__(*arguments, **parts)
         self._looked_at = looked_at
 
     def _take(self, node: Node, ready: Ready) -> None:

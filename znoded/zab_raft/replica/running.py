@@ -86,18 +86,18 @@ class RunningReplica:
         self.members = members = MembershipTracker(node, recovered.cluster, peers, directory, options, application)
         events = EventLog(reactor, members.number, options.standalone)
         self.proposals = proposals = Proposals(
-            node=node,
-            driver=driver,
-            members=members,
+            node,
+            driver,
+            members,
             peers=peers,
             application=application,
             options=options,
             batch_delay=timings.batch_delay,
         )
         self.elections = elections = Elections(
-            node=node,
-            driver=driver,
-            members=members,
+            node,
+            driver,
+            members,
             proposals=proposals,
             peers=peers,
             application=application,
@@ -110,19 +110,12 @@ class RunningReplica:
             reactor, options.storage, recovered.store, machine, environment.make_pool()
         )
         self.checkpoints = checkpoints = Checkpoints(
-            node=node,
-            driver=driver,
-            checkpointer=checkpointer,
-            directory=directory,
-            members=members,
-            log=log,
-            events=events,
-            timings=timings,
+            node, driver, checkpointer, directory=directory, members=members, log=log, events=events, timings=timings
         )
         self.snapshots = SnapshotTransfer(
-            node=node,
-            driver=driver,
-            checkpoints=checkpoints,
+            node,
+            driver,
+            checkpoints,
             machine=machine,
             members=members,
             peers=peers,
@@ -132,30 +125,24 @@ class RunningReplica:
         )
         self.digests = Digests(digest_status, application, driver, peers, members, checkpoints)
         self.backpressure = Backpressure(
-            node=node,
-            options=options,
-            throttle=proposals.throttle,
-            checkpointer=checkpointer,
-            peers=peers,
-            bus=bus,
-            events=events,
+            node, options, throttle=proposals.throttle, checkpointer=checkpointer, peers=peers, bus=bus, events=events
         )
         self.stalls = StallDetector(election_ticks, reads.add)
         self._lossy_leader = LossyLeader(election_ticks, peers.lossy, self.handover.hand_over)
         self._watchdog = CheckpointWatchdog(election_ticks, checkpointer, events, self.handover.hand_over)
         self._log_reads = LogReads(node, driver, directory.log_path, environment.make_pool(), events)
         applier = Applier(
-            driver=driver,
-            machine=machine,
-            proposals=proposals,
+            driver,
+            machine,
+            proposals,
             members=members,
             elections=elections,
             digests=self.digests,
             checkpointer=checkpointer,
         )
         self._loop = ReadyLoop(
-            node=node,
-            driver=driver,
+            node,
+            driver,
             peers=peers,
             proposals=proposals,
             reads=reads,

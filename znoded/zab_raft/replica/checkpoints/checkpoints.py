@@ -41,10 +41,10 @@ class Checkpoints:
 
     def __init__(
         self,
-        *,
         node: Node,
         driver: Driver,
         checkpointer: Checkpointer,
+        *,
         directory: DataDirectory,
         members: MembershipTracker,
         log: LogWriter,

@@ -66,10 +66,10 @@ class SnapshotTransfer:
 
     def __init__(
         self,
-        *,
         node: Node,
         driver: Driver,
         checkpoints: Checkpoints,
+        *,
         machine: StateMachine,
         members: MembershipTracker,
         peers: Peers,

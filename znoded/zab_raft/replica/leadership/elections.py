@@ -52,10 +52,10 @@ class Elections:
 
     def __init__(
         self,
-        *,
         node: Node,
         driver: Driver,
         members: MembershipTracker,
+        *,
         proposals: Proposals,
         peers: Peers,
         application: Application,

@@ -21,10 +21,10 @@ class Applier:
 
     def __init__(
         self,
-        *,
         driver: Driver,
         machine: StateMachine,
         proposals: Proposals,
+        *,
         members: MembershipTracker,
         elections: Elections,
         digests: Digests,

@@ -45,9 +45,9 @@ class Backpressure:
 
     def __init__(
         self,
-        *,
         node: Node,
         options: ReplicaOptions,
+        *,
         throttle: Throttle,
         checkpointer: Checkpointer,
         peers: Peers,

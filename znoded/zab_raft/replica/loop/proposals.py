@@ -34,10 +34,10 @@ class Proposals:
 
     def __init__(
         self,
-        *,
         node: Node,
         driver: Driver,
         members: MembershipTracker,
+        *,
         peers: Peers,
         application: Application,
         options: ReplicaOptions,

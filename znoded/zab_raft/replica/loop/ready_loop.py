@@ -35,9 +35,9 @@ class ReadyLoop:
 
     def __init__(
         self,
-        *,
         node: Node,
         driver: Driver,
+        *,
         peers: Peers,
         proposals: Proposals,
         reads: ReadBarrier,
