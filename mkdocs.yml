@@ -100,12 +100,13 @@ nav:
       - Servers:
           - reference/configuration.md
           - reference/process.md
-          - reference/container-image.md
           - reference/admin-routes.md
           - reference/authentication.md
           - reference/membership.md
           - reference/backups.md
           - reference/upgrade-notes.md
+          - reference/container-image.md
+          - reference/kubernetes.md
       - Scale:
           - reference/workers.md
           - reference/proxies.md
