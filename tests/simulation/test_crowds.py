@@ -17,7 +17,7 @@ def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch)
 
     def noting_waits(self: crowd.BatchWindow, waiting: int) -> bool:
         if not (answer := has_come(self, waiting)):
-            waited.add(self._most)
+            waited.add(self._max_count)
         return answer
 
     monkeypatch.setattr(crowd.BatchWindow, "has_come", noting_waits)
