@@ -100,7 +100,6 @@ class FrontEnd(Generic[BackendT]):
         self.listeners, self._on_listening = ports.listeners, ports.on_listening
         self.tree, self.sessions, self.watches = state.tree, state.sessions, state.watches
         self.admission, self.stats, self.clients = state.admission, state.stats, state.clients
-        self.sessions.leads = lambda: backend.leads
         has_delays, uplink, router = state.config.batch_delays, role.uplink, hooks.router
 
         # The path of a request
@@ -179,12 +178,12 @@ class FrontEnd(Generic[BackendT]):
     # ---- life
 
     @inlineCallbacks
-    def start(self, listener: object) -> Any:
-        """Start the back end with its listener, then serve. Fails with the error that says what is in the way."""
+    def start(self, start_backend: Callable[[], Deferred[None]]) -> Any:
+        """Start the back end, and serve when that has fired. Fails with the error that says what is in the way."""
         self.delivery.follow_audit_settings()
         if self.delivery.auditor is not None:
             self.delivery.auditor.server("serverStart", "success")
-        starting = self.backend.start(listener)
+        starting = start_backend()
         waits_for_peers = not self.backend.standalone and not starting.called
         if waits_for_peers:
             # Its peers may be started only after a probe of this member has passed: so `ruok` is answered meanwhile.

@@ -74,7 +74,7 @@ class Member:
     application: Application
 
     def start(self) -> Deferred[None]:
-        return self.server.start(self.application)
+        return self.server.start(partial(self.server.front_end.backend.start, self.application))
 
 
 def assemble_member(
@@ -87,7 +87,7 @@ def assemble_member(
     """Tests pass a `make_replica` of their own. `restart(why)` stops the member and starts a new one in the process."""
     hosting = hosting or Hosting(Listeners(reactor))
     replica = make_replica(config, reactor)
-    state = ServerState(config, replica.read_stored, pulse=replica.keep_alive)
+    state = ServerState(config, replica.read_stored, leads=lambda: replica.leads, pulse=replica.keep_alive)
     availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
     uplink = Uplink(
         open_session=partial(propose_session, state, replica),

@@ -33,7 +33,7 @@ from znoded.proxy.feed.wire import ProxyStatus, index_of
 from znoded.proxy.link import Route, route_of
 from znoded.proxy.settings import InheritedSettings
 from znoded.proxy.status import ProxyHealth, ProxyIdentity, UpstreamStatus
-from znoded.proxy.upstream import Upstream, UpstreamListener
+from znoded.proxy.upstream import Upstream
 from znoded.proxy.workers.progress import ParentFeed
 from znoded.server.availability import Availability
 from znoded.server.backend import Uplink
@@ -59,8 +59,7 @@ class Proxy:
 
     def start(self) -> Deferred[None]:
         """Fires when it has a current copy."""
-        listener: UpstreamListener = self
-        return self.server.start(listener)
+        return self.server.start(partial(self.front_end.backend.start, self))
 
     @property
     def front_end(self) -> FrontEnd[Upstream]:

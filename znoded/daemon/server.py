@@ -109,10 +109,10 @@ class Server(Generic[BackendT]):
             owner=(number, new_mark() if hosting.mark is None else hosting.mark),
         )
 
-    def start(self, listener: object) -> Deferred[Any]:
+    def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
         """See `FrontEnd.start`."""
         self.feed.start(self.tenancy)
-        return self.front_end.start(listener)
+        return self.front_end.start(start_backend)
 
 
 def reads_of(front_end: FrontEnd[Any]) -> Reads:

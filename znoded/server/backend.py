@@ -1,14 +1,15 @@
 """What a front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
 
-The back end is built first. The listener that it gets at its start passes committed commands to
-`FrontEnd.apply_batch`, and snapshots to `FrontEnd.load`.
+The back end is built first, and gets its listener when it starts: `Replica.start(Application)`, or
+`Upstream.start(UpstreamListener)`. The listener passes committed commands to `FrontEnd.apply_batch`, and snapshots to
+`FrontEnd.load`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
@@ -71,9 +72,6 @@ class Backend(Protocol):
     @property
     def outstanding_bytes(self) -> int:
         """Their size."""
-
-    def start(self, listener: Any, /) -> Deferred[None]:
-        """Fires when clients may be let in. `listener` is a replica's `Application`, or an `UpstreamListener`."""
 
     def stop(self) -> Deferred[None]:
         """Take no more commands, finish those taken if possible, and close."""

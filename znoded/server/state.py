@@ -43,13 +43,14 @@ class ServerState:
         config: Config,
         read_stored: Callable[[bytes, bytes, slice], bytes | None],
         *,
+        leads: Callable[[], bool] = lambda: False,
         pulse: Callable[[], None] = no_pulse,
         shows_members: bool = True,
         is_worker: bool = False,
         cell_name: str = "",
         occupancy: Occupancy | None = None,
     ) -> None:
-        """`read_stored` is the back end's. `pulse` is called during long work, so that heartbeats are sent meanwhile.
+        """`read_stored` and `leads` are the back end's. `pulse` is called during long work, to send heartbeats.
 
         `occupancy` is given where the cells of a proxy share the limits on connections.
         """
@@ -67,7 +68,7 @@ class ServerState:
         self.watches: Watches[ClientConnection] = Watches(pulse)
         if not shows_members:
             self.tree.shown_config = self.tree.nodes[CONFIG]
-        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms())
+        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms(), leads)
         self.admission = Admission(config.limits, occupancy)
         self.stats = ServerStats()
         self.load = Load(self.tree, time.monotonic, Random())

@@ -45,7 +45,7 @@ class SessionTracker:
     its next bucket when its old one comes due, so a touch moves no bucket.
     """
 
-    def __init__(self, tick_ms: int, now_ms: int) -> None:
+    def __init__(self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True) -> None:
         self._tick_ms = tick_ms
         self._sessions: dict[int, LiveSession] = {}
         #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
@@ -57,7 +57,7 @@ class SessionTracker:
         self._postponed_ms = 0
         self.outages = Outages(now_ms)
         #: Whether this process is the leader, so that what it hears counts without a report.
-        self.leads: Callable[[], bool] = lambda: True
+        self.leads = leads
         self._next_bucket_ms = self._boundary_after(now_ms)
         self._overdue: list[LiveSession] = []
         #: How many ended because this member decided so.
