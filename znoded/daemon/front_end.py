@@ -168,7 +168,6 @@ class FrontEnd(Generic[BackendT]):
             metrics.TreeMetrics(self.tree, lambda: self.state.monotonic_ms()).collect,
             self._housekeeping.tree_monitor.metrics,
             partial(metrics.alarm_metrics, self.alarms),
-            partial(metrics.namespace_metrics, self.state),
         )
 
     @property

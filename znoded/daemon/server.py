@@ -22,6 +22,7 @@ from znoded.server.availability import Availability
 from znoded.server.handshake import new_mark
 from znoded.server.hooks import Hooks
 from znoded.server.listeners import Listeners
+from znoded.server.metrics import namespace_metrics
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.local_session import LocalSession
 from znoded.server.shedding import Shedding
@@ -92,9 +93,7 @@ class Server(Generic[BackendT]):
             quota_allows=self.tenancy.may_watch,
             router=router,
         )
-        state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
-        metrics = [partial(feed_metrics, feed)]
-        status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status, metrics)
+        status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status)
         number = state.number if hosting.number is None else hosting.number
         self.front_end: FrontEnd[BackendT] = FrontEnd(
             state=state,
@@ -108,6 +107,8 @@ class Server(Generic[BackendT]):
             ports=ClientPorts(hosting.listeners, hosting.has_own_ports, hosting.on_listening),
             owner=(number, new_mark() if hosting.mark is None else hosting.mark),
         )
+        state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
+        status.register(partial(feed_metrics, feed), partial(namespace_metrics, state))
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
         """See `FrontEnd.start`."""

@@ -19,7 +19,7 @@ READ_ONLY = "read-only"
 
 
 class ServerStatus:
-    """`sources` have the metrics that are neither about the clients nor about the back end."""
+    """The status of one front end. Parts `register` the metrics that are neither the clients' nor the back end's."""
 
     def __init__(
         self,
@@ -28,7 +28,6 @@ class ServerStatus:
         listeners: ListenersView,
         clients: Clients,
         backend: BackendView,
-        sources: Iterable[MetricSource],
     ) -> None:
         self.state = state
         self.clients = clients
@@ -37,7 +36,7 @@ class ServerStatus:
         self.admin_url = ""
         self._availability = availability
         self._listeners = listeners
-        self._sources = [descriptor_metrics, clients.metrics, *sources, backend.metrics]
+        self._sources: list[MetricSource] = [descriptor_metrics, clients.metrics]
         self._started_ms = state.monotonic_ms()
 
     def register(self, *sources: MetricSource) -> None:
@@ -52,6 +51,7 @@ class ServerStatus:
         yield gauge("outstanding_requests", self.backend.outstanding, "requests", "Writes not answered yet", PARENT)
         for source in self._sources:
             yield from source()
+        yield from self.backend.metrics()
 
     @property
     def config(self) -> Config:
