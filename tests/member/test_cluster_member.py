@@ -20,7 +20,7 @@ from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
 from znoded.server.requests import read_coalescing as moderation
-from znoded.server.requests.read_coalescing import CROWD_CONNECTIONS
+from znoded.server.requests.read_coalescing import BURST_CONNECTIONS
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
@@ -313,9 +313,9 @@ def proposal_sizes(house: FollowersHouse) -> list[int]:
 def test_it_is_scheduled_as_a_batch_while_a_crowd_asks(house: FollowersHouse, monkeypatch: pytest.MonkeyPatch) -> None:
     switched: list[bool] = []
     monkeypatch.setattr(BatchPolicy, "switch", lambda _policy, on: switched.append(on))
-    house.member.poller._serve([(house.client().connection, ping()) for _ in range(CROWD_CONNECTIONS)])
+    house.member.poller._serve([(house.client().connection, ping()) for _ in range(BURST_CONNECTIONS)])
     assert switched == [True]
-    monkeypatch.setattr(moderation, "CROWD_LEFT_S", -1.0)
+    monkeypatch.setattr(moderation, "BURST_END_S", -1.0)
     house.clock.advance(TICK_MS / 1000)
     assert switched == [True, False]
 

@@ -17,10 +17,10 @@ from znoded.jute.records import ReconfigRequest
 from znoded.member.membership import (
     TreeMembership,
     configured_membership,
+    members_report,
     plan_change,
     refused_change,
     show_membership_command,
-    told_members,
 )
 from znoded.tree.commands import encode_command, encode_identities
 from znoded.tree.options import TreeOptions
@@ -230,7 +230,7 @@ class TwoOfThree:
 
 
 def test_what_is_known_of_the_cell_can_be_told_as_json() -> None:
-    told = json.loads(json.dumps(told_members(1, TwoOfThree())))
+    told = json.loads(json.dumps(members_report(1, TwoOfThree())))
     assert (told["member"], told["leader"], told["term"]) == (1, 2, 7)
     assert [(each["number"], each["leads"], each["blocks"]) for each in told["members"]] == [
         (1, False, ""),
@@ -244,7 +244,7 @@ def test_of_a_cell_that_was_not_entered_nothing_is_told_but_why() -> None:
         def members(self) -> list[MemberStatus]:
             raise errors.Refused(errors.Reason.NO_LEADER, "it waits")
 
-    assert told_members(1, Waiting()) == {
+    assert members_report(1, Waiting()) == {
         "error": "no leader is known: it waits; its log names the members that it is waiting for"
     }
 

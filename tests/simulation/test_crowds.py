@@ -23,11 +23,11 @@ def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(crowd.BatchWindow, "has_come", noting_waits)
     monkeypatch.setattr(crowd, "EXPECTED_SHARE", 1)
     monkeypatch.setattr(gathering, "TIMEOUT_PER_WRITE_S", 0.002)
-    monkeypatch.setattr(read_gate, "PATIENCE_PER_READ_S", 0.002)
+    monkeypatch.setattr(read_gate, "WAIT_PER_READ_S", 0.002)
     monkeypatch.setattr(gathering, "BUSY_ENTRIES", 2)
     monkeypatch.setattr(gathering, "LARGE_BATCH_COMMANDS", 2)
     monkeypatch.setattr(ready_loop, "LARGE_BATCH_COMMANDS", 2)
-    monkeypatch.setattr(read_gate, "CROWD_CONNECTIONS", 2)
+    monkeypatch.setattr(read_gate, "BURST_CONNECTIONS", 2)
     for seed in (15, 18, 20, 21, 23, 25, 26):
         run(seed)
     assert waited == {gathering.FULL_BATCH_COMMANDS, read_gate.FULL_ROUND_CONNECTIONS}

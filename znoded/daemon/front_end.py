@@ -130,7 +130,7 @@ class FrontEnd(Generic[BackendT]):
         )
         self.gate = pipeline.gate
         self.delivery = Delivery(state, availability, expiry_log, pipeline, handshake, hooks)
-        self.coalescer = ReadCoalescer(pipeline.serve, self._has_answered_all, self._crowd_changed)
+        self.coalescer = ReadCoalescer(pipeline.serve, self._has_answered_all, self._burst_changed)
         self.batch_policy = BatchPolicy() if has_delays else None
         serve_polled = _receiver(self.stats, role.catch_up, self.coalescer.serve if has_delays else pipeline.serve)
         self.connections = Connections(
@@ -323,23 +323,23 @@ class FrontEnd(Generic[BackendT]):
             self._ticking.start(self._report_s, now=False)
 
     def _tick(self) -> None:
-        """Tell the leader whose clients were heard since the last time; see if there still is one, and a crowd."""
+        """Report the sessions heard since the last tick, and check for a lost leader and for the end of a burst."""
         self.role.tick()
         now_ms = self.state.monotonic_ms()
         self.leases.renew()
         self.leader_monitor.look(now_ms)
         self.expiry_log.report_new(self.admission.connections)
-        self.coalescer.expire_crowd()
+        self.coalescer.expire_burst()
 
     # ---- batching
 
     def _has_answered_all(self) -> bool:
         return not self.backend.outstanding and (self.gate is None or self.gate.is_empty)
 
-    def _crowd_changed(self, has_crowd: bool) -> None:
-        """A crowd of clients has come or left. A standalone member gains nothing by the kernel's batch policy."""
+    def _burst_changed(self, is_in_burst: bool) -> None:
+        """A burst of requests has started or ended. A standalone member gains nothing by the kernel's batch policy."""
         if self.batch_policy is not None and not self.backend.standalone:
-            self.batch_policy.switch(has_crowd)
+            self.batch_policy.switch(is_in_burst)
 
 
 def _receiver(

@@ -33,7 +33,7 @@ from znoded.daemon.service import Process
 from znoded.member.application import DigestReports, Leadership, ReconfigPlanner, flow_of, weight_of
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
-from znoded.member.membership import membership_command, told_members
+from znoded.member.membership import members_report, membership_command
 from znoded.member.monitors import PeerWait, StartMarker, VolumeWatch
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.peer_messages import HeardSessions, member_neighbour, other_members
@@ -246,7 +246,7 @@ def _backups(member: FrontEnd[Replica]) -> Feature:
 def _membership(member: FrontEnd[Replica], zoo_cfg: str | None) -> Feature:
     state, replica = member.state, member.backend
     changes = OperatorChanges(state, member.availability, replica, member.connections, member.reactor)
-    routes = [Members(partial(told_members, state.config.member, replica), changes)]
+    routes = [Members(partial(members_report, state.config.member, replica), changes)]
     if not state.config.cell.members:
         return Feature(routes=routes)
     files = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg))

@@ -122,7 +122,7 @@ def reads_of(front_end: FrontEnd[Any]) -> Reads:
 
 
 def api_backend(server: Server[Any]) -> ApiBackend:
-    """The back end of the native API. It reads at once, and writes after its `start`."""
+    """The back end of the HTTP API. It reads at once, and writes after its `start`."""
     front_end = server.front_end
     state, availability, reactor = front_end.state, front_end.availability, front_end.reactor
     return ApiBackend(

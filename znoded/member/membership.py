@@ -1,4 +1,4 @@
-"""Who the members of the cell are: in the configuration, in the tree, and after what a client asks for.
+"""The membership of the cluster: in the configuration, in the tree, and after what a client asks for.
 
 A change is planned on the state in which it will be applied: all that was proposed before it has to be applied.
 """
@@ -46,7 +46,7 @@ _CODES = {
 
 
 def configured_membership(config: Config) -> Membership:
-    """The membership that a new cell of this configuration begins with. Raises BadServers."""
+    """The membership that a new cluster of this configuration begins with. Raises BadServers."""
     roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
     members = config.cell.members.items()
     return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
@@ -61,7 +61,7 @@ class TreeMembership:
         self._membership = Membership()
 
     def bootstrap(self, membership: Membership) -> None:
-        """The cell was founded with these members; a state that is loaded behind that may tell of others."""
+        """The cluster was bootstrapped with these members. A snapshot that is loaded later may have others."""
         self._tree.roster = membership.encode()
 
     @property
@@ -122,8 +122,8 @@ def membership_command(tree: Tree, membership: Membership, term: int) -> bytes |
     return new_roster(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
-class CellView(Protocol):
-    """What a member of a cell tells of it; the replica is one."""
+class ClusterView(Protocol):
+    """The cluster as one member sees it. The replica is one."""
 
     @property
     def leader(self) -> int:
@@ -136,13 +136,13 @@ class CellView(Protocol):
         """All members, as far as they are known here."""
 
 
-def told_members(member: int, cell: CellView) -> dict[str, object]:
-    """What the admin listener of this member tells of its cell."""
+def members_report(member: int, cluster: ClusterView) -> dict[str, object]:
+    """The members, the leader and the term, as the admin listener of this member reports them."""
     try:
-        members = [asdict(status) for status in cell.members()]
+        members = [asdict(status) for status in cluster.members()]
     except core_errors.Refused as refused:
         return {"error": f"{refused}; its log names the members that it is waiting for"}
-    return {"member": member, "leader": cell.leader, "term": cell.term, "members": members}
+    return {"member": member, "leader": cluster.leader, "term": cluster.term, "members": members}
 
 
 def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:

@@ -76,10 +76,10 @@ class OfflineTree:
         return self.tree.take_changes()
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
-        """Jump above every zxid that the old cell may have given out, and show the new members."""
+        """Jump above every zxid that the old cluster may have given out, and show the new members."""
         tree, now_us = self.tree, self._clock_us()
         if tree.migration is not None and not tree.orders_writes:
-            zxid = tree.zxid  # the zxids are ZooKeeper's for now, so the jump waits until the cell orders writes
+            zxid = tree.zxid  # the zxids are ZooKeeper's for now, so the jump waits until the cluster orders writes
             if origin is not Origin.STANDALONE:
                 tree.migration.restored_zxid, _ = tree.jumps.after_loss(zxid, now_us)
         elif origin is Origin.IMPORT:

@@ -38,14 +38,14 @@ def storage_options(config: Config) -> StorageOptions:
 def replica_options(config: Config) -> ReplicaOptions:
     """The part of the configuration that the replica needs."""
     membership = configured_membership(config)
-    cell = config.cell
+    cluster = config.cell
     return ReplicaOptions(
         storage=storage_options(config),
         membership=membership,
         table=founding_table(membership)._replace(migrates=config.migrate is not None),
-        heartbeat_ms=cell.heartbeat_ms,
-        election_ms=cell.election_ms,
-        log_tail_bytes=cell.log_tail_bytes,
+        heartbeat_ms=cluster.heartbeat_ms,
+        election_ms=cluster.election_ms,
+        log_tail_bytes=cluster.log_tail_bytes,
         batch_delays=config.batch_delays,
         log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
         waiting_bytes=buffer_bytes(config, WAITING_BYTES),
@@ -62,7 +62,7 @@ def make_peers(
     proxies: Proxies | None,
 ) -> Peers:
     """The connections to the other members that a configuration describes; a standalone member never opens them."""
-    cell = config.cell
+    cluster = config.cell
     if peer_port_is_open(config):
         log.warn(
             "the peer port ({endpoint}) has no authentication: whoever reaches it can act as a member, and read and "
@@ -72,20 +72,20 @@ def make_peers(
         )
     return Peers(
         reactor,
-        config.peer_listen if cell.members else "",
-        cell.members[config.member].peer if cell.members else "",
+        config.peer_listen if cluster.members else "",
+        cluster.members[config.member].peer if cluster.members else "",
         identity=identity,
         directory=directory,
         handler=handler,
-        secret=cluster_secret(config) if cell.members else b"",
+        secret=cluster_secret(config) if cluster.members else b"",
         random=random.SystemRandom().random,
-        tls=peer_tls(cell.tls) if cell.members and cell.tls else None,
-        election_s=cell.election_ms / 1000,
-        snapshot_bytes_per_second=cell.snapshot_bytes_per_second,
+        tls=peer_tls(cluster.tls) if cluster.members and cluster.tls else None,
+        election_s=cluster.election_ms / 1000,
+        snapshot_bytes_per_second=cluster.snapshot_bytes_per_second,
         configured={
             each.number: Listing(each.peer, each.line) for each in configured_membership(config).members.values()
         },
-        proxy_door=proxy_door(config, proxies) if cell.members and proxies is not None else None,
+        proxy_door=proxy_door(config, proxies) if cluster.members and proxies is not None else None,
     )
 
 

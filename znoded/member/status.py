@@ -9,7 +9,7 @@ from twisted.internet.address import IPv4Address, IPv6Address
 
 from znoded.addresses import Address
 from znoded.jute.primitives import Reader
-from znoded.member.membership import told_members
+from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
@@ -66,7 +66,7 @@ class ReplicaStatus(TreeObserver):
         if not self._availability.serving:
             return view
         return view | {
-            "cluster": told_members(config.member, replica) if config.cell.members else {},
+            "cluster": members_report(config.member, replica) if config.cell.members else {},
             "fault": replica.stall or replica.disk_fault,
             "leader_changes": replica.timings.leader_changes,
         }

@@ -75,8 +75,8 @@ class Addresses:
 log = Logger()
 
 #: An address that failed is left alone for this long, doubled with each failure in a row.
-RETRY_S_LEAST = 0.05
-RETRY_S_MOST = 1.0
+MIN_RETRY_S = 0.05
+MAX_RETRY_S = 1.0
 #: An upstream that was welcome and not chosen is given up after this time.
 SPARE_S = 1.0
 #: One that confirms no read for this long is dialled anew: its name or its balancer may lead to a better one.
@@ -167,7 +167,7 @@ class Search:
     def failed(self, address: str, why: str) -> None:
         """Leave the address alone for a while."""
         now_s = self._reactor.seconds()
-        backoff = self._retry[address][1] if address in self._retry else Backoff(RETRY_S_LEAST, RETRY_S_MOST)
+        backoff = self._retry[address][1] if address in self._retry else Backoff(MIN_RETRY_S, MAX_RETRY_S)
         self._retry[address] = now_s + backoff.next(), backoff
         if not why:
             return

@@ -18,7 +18,7 @@ log = Logger()
 
 
 class Drainable(Protocol):
-    """A connection of a ZooKeeper client or of the native API."""
+    """A connection of a ZooKeeper client or of the HTTP API."""
 
     @property
     def is_closed(self) -> bool:

@@ -37,7 +37,7 @@ class Sheddable(Drainable, Protocol):
 
 
 class ApiConnections(Protocol):
-    """What is used of the native API's site."""
+    """What is used of the HTTP API's site."""
 
     connections_count: int
 
@@ -46,7 +46,7 @@ class ApiConnections(Protocol):
 
 
 class Shedding:
-    """Answers the two topics. `api()` is None in a process without the native API."""
+    """Answers the two topics. `api()` is None in a process without the HTTP API."""
 
     def __init__(
         self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey

@@ -76,7 +76,7 @@ class ServerState:
         #: Connections whose session is on its way through the log, by its id and their attach.
         self.opening: dict[tuple[int, int], ClientConnection] = {}
         self.client_log = ClientLog(self.monotonic_ms)
-        #: How many connections the native API may have.
+        #: How many connections the HTTP API may have.
         self.api_connections = config.limits.api_connections
         #: How often a proxy has inherited other `auth` settings. What was let in before has to log in again.
         self.access_changes = 0

@@ -45,7 +45,7 @@ class Usage:
         self.policy: object = None
         self.reads: Bucket | None = None
         self.writes: Bucket | None = None
-        #: Watch streams of the native API.
+        #: Watch streams of the HTTP API.
         self.streams = 0
         #: Member -> its watches, and when it reported them.
         self.elsewhere: dict[int, tuple[int, int]] = {}

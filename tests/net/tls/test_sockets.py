@@ -18,7 +18,7 @@ from tests.support.codec import GET_DATA, connect_request, data_of, event_of, pa
 from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.socket_client import ANSWER_TIMEOUT_S, Wire
-from znoded.server.delivery.delivery import CROWD_WATCHERS
+from znoded.server.delivery.delivery import MANY_WATCHERS
 
 LARGE = bytes(range(250)) * 4_000
 VERSIONS = [SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION]
@@ -151,7 +151,7 @@ def test_a_client_that_reads_late_gets_all_in_order_and_holds_up_nobody(connect,
 
 
 def test_a_crowd_of_watchers_is_notified(connect):
-    watchers = [connect(VERSIONS[number % 2]).open_session() for number in range(CROWD_WATCHERS + 1)]
+    watchers = [connect(VERSIONS[number % 2]).open_session() for number in range(MANY_WATCHERS + 1)]
     for watcher in watchers:
         watcher.send(request(1, GET_DATA, path_body(b"/a", watch=True)))
         assert watcher.reply().error == 0

@@ -18,7 +18,7 @@ from znoded.jute.ops import Op, Perm
 from znoded.net.sender import DirectSender
 from znoded.server.connection import SMALL_OUTPUT_BYTES
 from znoded.server.delivery import delivery
-from znoded.server.delivery.delivery import CROWD_WATCHERS
+from znoded.server.delivery.delivery import MANY_WATCHERS
 
 CREATED, CHANGED, CHILDREN_CHANGED = (-1, 1), (-1, 3), (-1, 4)
 #: Sent behind all else, so that a test knows without waiting that nothing more comes.
@@ -65,7 +65,7 @@ def house() -> House:
 def crowd(house: House) -> Iterator[list[Watcher]]:
     """They watch the data of /a; half of them are a crowd still."""
     write(house, create(1, b"/a"))
-    watchers = [Watcher(house) for _ in range(2 * CROWD_WATCHERS)]
+    watchers = [Watcher(house) for _ in range(2 * MANY_WATCHERS)]
     ask(watchers, get_data(1, b"/a", watch=True))
     yield watchers
     for watcher in watchers:

@@ -16,22 +16,22 @@ from znoded.server.requests import read_coalescing
 
 @pytest.fixture
 def policies(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The policies that the thread was given, after the one that it began with. Two connections are a crowd."""
+    """The policies that the thread was given, after the one that it began with. Two connections are a burst."""
     given = [os.SCHED_OTHER]
     monkeypatch.setattr(os, "sched_getscheduler", lambda _pid: given[-1])
     monkeypatch.setattr(os, "sched_setscheduler", lambda _pid, policy, _param: given.append(policy))
-    monkeypatch.setattr(read_coalescing, "CROWD_CONNECTIONS", 2)
+    monkeypatch.setattr(read_coalescing, "BURST_CONNECTIONS", 2)
     return given
 
 
-def poll_a_crowd(house: House) -> None:
+def poll_a_burst(house: House) -> None:
     house.member.poller._serve([(client.connection, ping()) for client in (house.client(), house.client())])
 
 
 def test_under_load_the_rest_and_the_policy_are_in_the_metrics(policies: list[int]) -> None:
     house = FollowersHouse()
     assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 0
-    poll_a_crowd(house)
+    poll_a_burst(house)
     assert policies[-1] == os.SCHED_BATCH
     assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 1
     delays = [each for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds"]
@@ -40,7 +40,7 @@ def test_under_load_the_rest_and_the_policy_are_in_the_metrics(policies: list[in
 
 def test_switched_off_nothing_rests_and_the_scheduler_is_never_called(policies: list[int]) -> None:
     house = FollowersHouse(batch_delays=False)
-    poll_a_crowd(house)
+    poll_a_burst(house)
     assert policies == [os.SCHED_OTHER]
     assert not any(each.value for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds")
     assert not house.member.gate._delays

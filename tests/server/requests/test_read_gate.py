@@ -6,7 +6,7 @@ import pytest
 
 from tests.server.harness import Client, GatedHouse, close, get_data, ping
 from znoded.server.metrics import batching_metrics
-from znoded.server.requests.read_gate import CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S
+from znoded.server.requests.read_gate import BURST_CONNECTIONS, FULL_ROUND_CONNECTIONS, WAIT_PER_READ_S
 
 
 @pytest.fixture
@@ -97,8 +97,8 @@ def just_answered(house: GatedHouse, count: int) -> list[Client]:
 @pytest.mark.parametrize(
     ("answered", "expected"),
     [
-        (CROWD_CONNECTIONS - 1, 1),
-        (CROWD_CONNECTIONS, CROWD_CONNECTIONS * 7 // 8),
+        (BURST_CONNECTIONS - 1, 1),
+        (BURST_CONNECTIONS, BURST_CONNECTIONS * 7 // 8),
         (FULL_ROUND_CONNECTIONS + 8, FULL_ROUND_CONNECTIONS),
     ],
 )
@@ -112,10 +112,10 @@ def test_a_round_waits_until_most_of_a_crowd_is_back(house: GatedHouse, answered
 
 
 def test_a_read_whose_crowd_stays_away_gets_a_round_of_its_own(house: GatedHouse) -> None:
-    client = just_answered(house, CROWD_CONNECTIONS)[0]
+    client = just_answered(house, BURST_CONNECTIONS)[0]
     client.send(get_data(2, b"/"))
     assert house.rounds == []
-    house.clock.advance(CROWD_CONNECTIONS * PATIENCE_PER_READ_S)
+    house.clock.advance(BURST_CONNECTIONS * WAIT_PER_READ_S)
     assert client.replies() == []
     house.confirm()
     assert client.replies() == [(2, 0)]
@@ -124,7 +124,7 @@ def test_a_read_whose_crowd_stays_away_gets_a_round_of_its_own(house: GatedHouse
 @pytest.mark.parametrize("batch_delays", [True, False])
 def test_the_delay_of_a_round_is_measured_and_can_be_switched_off(batch_delays: bool) -> None:
     house = GatedHouse(batch_delays=batch_delays)
-    just_answered(house, CROWD_CONNECTIONS)[0].send(get_data(2, b"/"))
+    just_answered(house, BURST_CONNECTIONS)[0].send(get_data(2, b"/"))
     assert len(house.rounds) == (not batch_delays)
     house.clock.advance(0.002)
     metrics = batching_metrics(house.member.gate, house.member.coalescer, None)

@@ -15,7 +15,7 @@ from znoded.tree.moves.state import TenantState
 #: The states in which a cell serves a tenant.
 CLAIMS = (TenantState.ACTIVE, TenantState.FROZEN)
 #: A refusal names a tenant with so many characters at most.
-NAME_CHARACTERS_MOST = 200
+MAX_NAME_CHARACTERS = 200
 
 Claims = dict[Cell, int]
 
@@ -24,7 +24,7 @@ class Unplaced(Exception):
     """A tenant's cell cannot be told. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
 
     def __init__(self, reason: str, tenant: bytes, why: str) -> None:
-        name = printable(tenant.decode(errors="replace")[:NAME_CHARACTERS_MOST])
+        name = printable(tenant.decode(errors="replace")[:MAX_NAME_CHARACTERS])
         super().__init__(f"no cell for /{name}: {why}")
         self.reason = reason
         self.tenant = tenant

@@ -37,7 +37,7 @@ class Dispatcher(Ports):
         self._entrances: dict[str, tuple[SocketPoller, Any]] = {}
         self._paused: list[Port] = []
         self._watched: set[Child] = set()
-        self._descriptors_most = room_for_connections()
+        self._max_descriptors = room_for_connections()
         #: As `Child.load`. If it were more current than those, the parent would get all short-lived connections.
         self.own_load = 0
 
@@ -80,7 +80,7 @@ class Dispatcher(Ports):
             except OSError:
                 accept_here()  # which knows what to do when descriptors or memory run out
                 break
-        may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._descriptors_most
+        may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._max_descriptors
         self.place(label, clients)
         return may_go_on
 

@@ -39,14 +39,14 @@ from znoded.zab_raft.replica.waiters import Waiters
 HUNG_S = 10
 HUNG_WHILE_STARTING_S = 60
 #: The delay of a restart doubles with each end in a row; a worker that lived for `STABLE_S` breaks the row.
-RESTART_S_LEAST = 0.1
-RESTART_S_MOST = 30.0
+MIN_RESTART_S = 0.1
+MAX_RESTART_S = 30.0
 STABLE_S = 60.0
 #: How long the parent's start waits for the workers' interpreters, and its stop for their end.
 LAUNCH_S = 10.0
 STOP_S = 5.0
 #: How long clients may wait for the first workers.
-HOLD_S_MOST = 2.0
+MAX_HOLD_S = 2.0
 
 log = Logger()
 
@@ -58,7 +58,7 @@ class _Slot:
     number: int
     child: Child | None = None
     restart_count: int = 0
-    backoff: Backoff = field(default_factory=lambda: Backoff(RESTART_S_LEAST, RESTART_S_MOST))
+    backoff: Backoff = field(default_factory=lambda: Backoff(MIN_RESTART_S, MAX_RESTART_S))
     timer: IDelayedCall | None = None
     #: Its first process has neither served nor ended yet.
     is_new: bool = True
@@ -269,7 +269,7 @@ class Pool:
 
     def _may_accept(self) -> bool:
         """After a restart all clients come back at once, and would stay with the parent. They can wait a little."""
-        return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, HOLD_S_MOST)
+        return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, MAX_HOLD_S)
 
     # ---- what operators are told
 

@@ -13,7 +13,7 @@ from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES
 
 #: Closed connections whose writes may still be applied.
-DEPARTED_MOST = 100_000
+MAX_DEPARTED = 100_000
 
 log = Logger()
 
@@ -38,7 +38,7 @@ class Auditor:
         """A client does not escape the log by leaving before its answer."""
         if connection.sequence > connection.answered_sequence:
             self._departed[connection.session_id, connection.attach] = None
-            if len(self._departed) > DEPARTED_MOST:
+            if len(self._departed) > MAX_DEPARTED:
                 del self._departed[next(iter(self._departed))]
 
     def applied(self, command: bytes, error: int, reply: bytes) -> None:

@@ -2,7 +2,7 @@
 
 Notifications of a change are queued before the reply of the write that caused it, and before any reply that could show
 the new state; each connection touched by a batch is flushed once, at its end. Only the last notification of a batch
-goes out before that, if it is for a crowd.
+goes out before that, if it is for many watchers.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ OP_OFFSET = struct.calcsize(">qqqq")
 #: Those of them that answer a connection's request.
 ANSWERS = (int(Command.DECIDED_RECONFIG), TXN)
 #: Of fewer watchers one may well be the writer, whose notification and reply are better sent together.
-CROWD_WATCHERS = 8
+MANY_WATCHERS = 8
 #: So many are in no cache of the processor. They are notified in the order in which they connected, which is about the
 #: order of their objects and sockets in memory.
 SORTED_WATCHERS = 4096
@@ -153,7 +153,7 @@ class Delivery:
         sampler.gap = gap
 
     def _client_of(self, session_id: int, attach: int, error: int) -> ClientConnection | None:
-        """Who sent a command to this process, unless it is a repetition. The native API counts its own clients."""
+        """Who sent a command to this process, unless it is a repetition. The HTTP API counts its own clients."""
         live = self._state.sessions.get(session_id)
         if live is None or live.attach != attach or error == SESSION_MOVED:
             return None
@@ -179,7 +179,7 @@ class Delivery:
     def _notify(self, zxid: int, ends_batch: bool) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
 
-        No other follows the last one of a batch, to be sent with it: a crowd gets that one at once.
+        No other follows the last one of a batch, to be sent with it: many watchers get that one at once.
         """
         state = self._state
         if len(state.tree.events) > FEW_EVENTS:
@@ -201,7 +201,7 @@ class Delivery:
                 self._notified += len(told)
                 if state.load.recording.slices:
                     state.load.events((path,), told)
-        if ends_batch and len(told) >= CROWD_WATCHERS:
+        if ends_batch and len(told) >= MANY_WATCHERS:
             others = ClientConnection.notify_idle(told, frame)
             state.stats.packets_sent += len(told) - len(others)
             self._queue(frame, others)

@@ -1,4 +1,4 @@
-"""Whether a member of a cell serves clients now: it is asked what a client would ask, a linearizable read."""
+"""Whether a member of a cluster serves clients now: it is asked what a client would ask, a linearizable read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The read gate of a cell's member: a read waits until all that was committed before it arrived is applied here.
+"""The read gate of a cluster's member: a read waits until all that was committed before it arrived is applied here.
 
 One round of questions is with the leader, the next one collects meanwhile: the cost is for a round, not for a read.
 What a connection sends behind a read that waits, waits with it, so that its requests keep their order.
@@ -20,10 +20,10 @@ RETRY_S = 0.05
 #: A connection is read from until so much of it waits.
 HELD_BYTES_LIMIT = 256 * 1024
 #: Behind a round for so many connections the next waits a moment for them, but for no more than fill a round.
-CROWD_CONNECTIONS = 16
+BURST_CONNECTIONS = 16
 FULL_ROUND_CONNECTIONS = 32
 #: About what it takes to answer a read and to get the next.
-PATIENCE_PER_READ_S = 50e-6
+WAIT_PER_READ_S = 50e-6
 
 
 class ReadGate:
@@ -48,7 +48,7 @@ class ReadGate:
         self._report = report
         self._reactor = reactor
         self._serve = serve
-        self._readers = BatchWindow(reactor, CROWD_CONNECTIONS, FULL_ROUND_CONNECTIONS, PATIENCE_PER_READ_S, self.ask)
+        self._readers = BatchWindow(reactor, BURST_CONNECTIONS, FULL_ROUND_CONNECTIONS, WAIT_PER_READ_S, self.ask)
         self._collecting: list[ClientConnection] = []
         #: With each connection, how many of the bytes that it keeps came before the leader was asked.
         self._asked: list[tuple[ClientConnection, int]] = []

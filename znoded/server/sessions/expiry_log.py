@@ -28,7 +28,7 @@ ADDRESSES = bytes(8)
 #: Session id, attach and the length of the address that follows.
 _ENTRY = struct.Struct(">qqB")
 #: So many reports can wait for the leader to apply its log; beyond that the oldest are dropped.
-WAITING_REPORTS_MOST = 10_000
+MAX_WAITING_REPORTS = 10_000
 
 log = Logger()
 
@@ -104,7 +104,7 @@ class ReportedAddresses:
     def __init__(self, sessions: SessionTracker) -> None:
         self._sessions = sessions
         #: The end of the log when a report came, and its entries whose sessions were unknown.
-        self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=WAITING_REPORTS_MOST)
+        self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=MAX_WAITING_REPORTS)
 
     def reported(self, report: bytes, last_index: int) -> None:
         """A report that begins with `ADDRESSES` has come, and the log ends at `last_index`."""

@@ -31,7 +31,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
-from znoded.server.sessions.reports import REPORT_MS_LEAST, report_of
+from znoded.server.sessions.reports import MIN_REPORT_MS, report_of
 
 #: Sessions that fall silent within so long share a timer.
 SLOT_MS = 50
@@ -81,7 +81,7 @@ class SilenceTimer:
 
 
 #: For timeouts so short that the regular reports could not renew half of them.
-MIN_LEASE_MS = 4 * REPORT_MS_LEAST
+MIN_LEASE_MS = 4 * MIN_REPORT_MS
 #: Leases that end so soon are ended together with one that has, which bounds the passes over all connections.
 SLACK_MS = 25
 #: With so many confirmations outstanding, reports are still sent, but no further read is asked for.

@@ -8,12 +8,12 @@ from collections.abc import Collection
 #: The shortest session timeout is two ticks. The more reports there are, the longer a failover that a lease outlasts.
 REPORTS_PER_TICK = 8
 #: But not more often than that, however short a tick is.
-REPORT_MS_LEAST = 25
+MIN_REPORT_MS = 25
 
 
 def report_interval_ms(tick_ms: int) -> float:
     """The time from one regular report to the next."""
-    return max(tick_ms / REPORTS_PER_TICK, REPORT_MS_LEAST)
+    return max(tick_ms / REPORTS_PER_TICK, MIN_REPORT_MS)
 
 
 def report_of(session_ids: Collection[int]) -> bytes:

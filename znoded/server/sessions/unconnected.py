@@ -1,4 +1,4 @@
-"""Sessions that have no connection: those of the native API, which each request keeps alive."""
+"""Sessions that have no connection: those of the HTTP API, which each request keeps alive."""
 
 from __future__ import annotations
 
