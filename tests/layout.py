@@ -9,9 +9,10 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {"addresses", "atomic_file", "backoff", "forks", "input_files", "multiplex", "platforms", "units", "volume",
+    {"feature_level", "platforms"},
+    {"addresses", "atomic_file", "backoff", "forks", "input_files", "login_schemes", "multiplex", "units", "volume",
      "word_client"},
-    {"jute", "net", "config", "feature_level", "login_schemes", "metrics", "path_index", "fair_queue"},
+    {"jute", "net", "config", "metrics", "path_index", "fair_queue"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},

@@ -21,10 +21,7 @@ KEPT_FOLDERS = ("znoded", "twisted", "tests", "bench", "examples", "conf", "docs
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
-MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
-MAY_IMPORT["atomic_file"] = {"platforms"}
-MAY_IMPORT["login_schemes"] |= {"feature_level"}
-MAY_IMPORT["config"] |= {"login_schemes"}
+MAY_IMPORT |= dict.fromkeys(LIBRARIES, (LAYERS[0] | LAYERS[1]) - {"feature_level", "login_schemes"})
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.
@@ -168,6 +165,20 @@ def test_no_closure_of_the_assembly_names_a_later_variable() -> None:
     assert found_in("def f():\n a = A(lambda: b)\n b = B(lambda: a)") == ["b"]
     assert found_in("def __init__(self):\n self.a = A(lambda: self.a)") == ["self.a"]
     assert not findings([path for path in SOURCES if package_of(path) == "daemon"], late_names)
+
+
+def test_a_long_constructor_takes_keywords() -> None:
+    """Two neighbours of one type could be swapped, and mypy would not see it. The libraries' signatures are public."""
+
+    def long_constructors(path):
+        for owner in (node for node in nodes_of(path) if isinstance(node, ast.ClassDef)):
+            for method in (each for each in owner.body if getattr(each, "name", "") == "__init__"):
+                positional = len(method.args.args) - 1
+                if positional > 3 and positional + len(method.args.kwonlyargs) > 6:
+                    yield owner.name
+
+    assert list(long_constructors(PACKAGE / "recipes" / "lease.py")) == ["Lease"]
+    assert not findings([path for path in SOURCES if package_of(path) not in LIBRARIES], long_constructors)
 
 
 def test_private_names_of_twisted_are_used_in_net_only() -> None:
