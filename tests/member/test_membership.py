@@ -45,14 +45,14 @@ class Cell:
 
     def __init__(self, membership: Membership = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
         self.house = World(options)
-        self.house.tree.roster = membership.encode()
+        self.house.tree.membership = membership.encode()
         assert self.house.apply(show_membership_command(self.house.tree, self.house.now_ms)) == (0, b"")
         self.client: Client = self.house.session(0x100, SUPER)
         self.configuration: Configuration = membership.configuration
 
     @property
     def membership(self) -> Membership:
-        return Membership.decode(self.house.tree.roster)
+        return Membership.decode(self.house.tree.membership)
 
     def plan(
         self,
@@ -192,7 +192,7 @@ def test_a_repeat_is_not_planned_again(cell: Cell) -> None:
 
 
 def test_before_the_first_leader_has_spoken_a_change_has_to_wait(cell: Cell) -> None:
-    cell.house.tree.roster = b""
+    cell.house.tree.membership = b""
     assert cell.reconfig(OBSERVER) == ErrorCode.RECONFIG_IN_PROGRESS
 
 

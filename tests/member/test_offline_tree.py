@@ -74,7 +74,7 @@ def test_a_clusters_backup_names_no_members_when_it_is_restored_standalone() -> 
     machine = used()
     machine.begin_cluster(10, THREE, Origin.STANDALONE)
     machine.begin_cluster(11, Membership(), Origin.RESTORE)
-    assert (data_of(machine.tree.nodes[CONFIG]), machine.tree.roster, machine.zxid) == (b"", b"", NOW_US)
+    assert (data_of(machine.tree.nodes[CONFIG]), machine.tree.membership, machine.zxid) == (b"", b"", NOW_US)
 
 
 def test_an_imported_seed_keeps_its_zxid_until_it_begins_in_a_later_epoch(tmp_path: Path) -> None:

@@ -128,7 +128,7 @@ class Operator:
         reference = self._simulation.reference
         if self._simulation.clusters.current is None or not reference.last:
             return {}
-        encoded = reference.state(reference.last).roster
+        encoded = reference.state(reference.last).membership
         membership = Membership.decode(encoded) if encoded else Membership()
         return {
             number: "voter" if each.role is Role.VOTER else "learner" for number, each in membership.by_number.items()

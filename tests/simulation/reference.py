@@ -40,7 +40,7 @@ class State(NamedTuple):
     sessions: dict[int, SessionState]
     term: int
     secret: bytes
-    roster: bytes
+    membership: bytes
     config_version: int
     session_numbers: dict[int, int]
     voter_memory: dict[int, int]
@@ -61,7 +61,7 @@ class State(NamedTuple):
             sessions,
             tree.term,
             tree.cell_secret,
-            tree.roster,
+            tree.membership,
             tree.config_version,
             dict(tree.session_numbers),
             tree.voter_memory,

@@ -45,7 +45,7 @@ def state(tree: Tree, oldest: int | None = None) -> dict[str, object]:
         oldest = tree.history.oldest
     return {
         "numbers": (tree.zxid, tree.term, tree.cell_secret, tree.options.encode()),
-        "members": (tree.roster, tree.config_version),
+        "members": (tree.membership, tree.config_version),
         "level": (tree.level, tree.level_version),
         "keyspace": (tree.keyspace_bytes, tree.keyspace_limit_bytes, tree.keyspace_default_bytes),
         "memory": (tree.overhead_bytes, tree.voter_memory, tree.memory_limit_bytes),

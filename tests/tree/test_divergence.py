@@ -74,7 +74,7 @@ OTHER_VALUES = {
     "session_numbers": lambda tree: {9: 9},
     "level": lambda tree: Level.TENANT_MOVES,
     "level_version": lambda tree: "other",
-    **dict.fromkeys(("cell_secret", "roster"), lambda tree: b"other"),
+    **dict.fromkeys(("cell_secret", "membership"), lambda tree: b"other"),
     **dict.fromkeys(("zxid", "term", "config_version"), lambda tree: 999),
     **dict.fromkeys(("keyspace_limit_bytes", "keyspace_default_bytes"), lambda tree: 999),
 }

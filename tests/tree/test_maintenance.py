@@ -13,7 +13,7 @@ from znoded.tree.commands import HEAD
 from znoded.tree.commands import with_time as commands_with_time
 from znoded.tree.history.segment import BLOCKS, find_damage
 from znoded.tree.proposals import new_roster, new_term
-from znoded.tree.reconfig import CONFIG, clear_roster
+from znoded.tree.reconfig import CONFIG, clear_membership
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of, with_data_unnoticed
 
@@ -52,11 +52,11 @@ def test_a_leader_puts_its_time_into_commands_and_changes_nothing_else(used):
 
 def test_a_standalone_server_names_no_members(used):
     used.apply(new_roster(1, b"roster", b"server.1=a:1:2\n"))
-    clear_roster(used.tree)
+    clear_membership(used.tree)
     cleared = used.tree.nodes[CONFIG]
-    assert (data_of(cleared), used.tree.roster) == (b"", b"")
+    assert (data_of(cleared), used.tree.membership) == (b"", b"")
     used.tree.zxid += 1
-    clear_roster(used.tree)
+    clear_membership(used.tree)
     assert used.tree.nodes[CONFIG] == cleared
 
 

@@ -169,7 +169,7 @@ def test_only_an_operator_changes_the_members_and_the_zxid_stays(cell):
     assert refused.value.err == ErrorCode.RECONFIG_DISABLED
     cell.txn(files.create(b"/a"))
     assert errors(cell.apply(made_reconfig(RECONFIG, b"roster", b"server.1=a\n"))) == [0]
-    assert (cell.tree.roster, cell.tree.zxid, cell.tree.history.oldest) == (b"roster", cell.zxid, cell.zxid)
+    assert (cell.tree.membership, cell.tree.zxid, cell.tree.history.oldest) == (b"roster", cell.zxid, cell.zxid)
     assert cell.apply(refused_reconfig(RECONFIG, ErrorCode.BAD_ARGUMENTS)) == []
 
 

@@ -24,7 +24,7 @@ READ_ONLY = world(Perm.READ)
 
 @pytest.fixture
 def house() -> World:
-    """A cell that has its first roster."""
+    """A cell that has its first membership."""
     house = World(TreeOptions(reconfig=True))
     assert house.apply(new_roster(house.now_ms, b"first", FIRST)) == (0, b"")
     house.events()
@@ -60,9 +60,9 @@ class TestConfigNode:
         assert (stat.czxid, stat.aversion, stat.pzxid) == (0, -1, 0)
         assert stat.data_length == len(house.data(CONFIG) or b"")
 
-    def test_a_cell_that_was_founded_with_its_roster_still_shows_it(self) -> None:
+    def test_a_cell_that_was_founded_with_its_membership_still_shows_it(self) -> None:
         house = World()
-        house.tree.roster = b"first"
+        house.tree.membership = b"first"
         house.apply(new_roster(house.now_ms, b"first", FIRST))
         assert house.data(CONFIG) == FIRST + b"version=%x" % house.tree.zxid
 
@@ -74,19 +74,19 @@ class TestConfigNode:
 
     def test_a_leader_whose_members_were_set_by_hand_changes_it(self, house: World) -> None:
         house.apply(new_roster(house.now_ms, b"second", SECOND))
-        assert house.tree.roster == b"second"
+        assert house.tree.membership == b"second"
         assert house.data(CONFIG) == SECOND + b"version=%x" % house.tree.zxid
         assert house.events() == [(CHANGED, CONFIG)]
 
-    def test_an_undecodable_roster_is_a_marshalling_error(self, house: World) -> None:
+    def test_an_undecodable_membership_is_a_marshalling_error(self, house: World) -> None:
         assert house.command(Command.SET_MEMBERSHIP, i8(1) + string(b"roster")) == ErrorCode.MARSHALLING_ERROR
-        assert house.tree.roster == b"first"
+        assert house.tree.membership == b"first"
 
     def test_it_comes_back_from_a_checkpoint(self, house: World) -> None:
         checkpoint = Checkpoint()
         checkpoint.write(house.tree.take_changes())
         loaded = checkpoint.load()
-        assert (loaded.roster, loaded.config_version) == (b"first", house.tree.config_version)
+        assert (loaded.membership, loaded.config_version) == (b"first", house.tree.config_version)
         assert state(loaded) == state(house.tree)
 
 
@@ -97,7 +97,7 @@ class TestDecidedReconfig:
         assert (err, body) == (0, string(text) + house.stat(CONFIG).encode())
         assert house.stat(CONFIG).version == -1
         assert house.tree.config_version == house.stat(CONFIG).mzxid == house.tree.zxid
-        assert house.tree.roster == b"second"
+        assert house.tree.membership == b"second"
 
     def test_watchers_hear_of_it(self, house: World, client: Client) -> None:
         house.apply(made_reconfig(command(client), b"second", SECOND))

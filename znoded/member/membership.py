@@ -62,14 +62,14 @@ class TreeMembership:
 
     def bootstrap(self, membership: Membership) -> None:
         """The cluster was bootstrapped with these members. A snapshot that is loaded later may have others."""
-        self._tree.roster = membership.encode()
+        self._tree.membership = membership.encode()
 
     @property
     def current(self) -> Membership:
         """The members as of the last applied command. Raises JuteError."""
-        if self._tree.roster is not self._encoded:
-            self._membership = Membership.decode(self._tree.roster)
-            self._encoded = self._tree.roster
+        if self._tree.membership is not self._encoded:
+            self._membership = Membership.decode(self._tree.membership)
+            self._encoded = self._tree.membership
         return self._membership
 
 
@@ -82,7 +82,7 @@ def plan_change(
     which knows who is connected. Raises JuteError for bytes that are no command.
     """
     try:
-        wanted = check_request(tree, command, is_pending=configuration.joint or not tree.roster)
+        wanted = check_request(tree, command, is_pending=configuration.joint or not tree.membership)
         membership = _wanted_membership(tree, wanted, configuration.highest_id, may_log)
         check_rights(tree, wanted.identities)
         _check_numbers_last(tree, membership, may_log)
@@ -114,7 +114,7 @@ def refused_change(command: bytes, refusal: Refusal) -> bytes:
 
 def show_membership_command(tree: Tree, time_ms: int) -> bytes:
     """The command by which a new leader has /zookeeper/config show the membership that the tree has."""
-    return new_roster(time_ms, tree.roster, Membership.decode(tree.roster).text.encode())
+    return new_roster(time_ms, tree.membership, Membership.decode(tree.membership).text.encode())
 
 
 def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
@@ -147,7 +147,7 @@ def members_report(member: int, cluster: ClusterView) -> dict[str, object]:
 
 def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
     """The membership that is asked for. Raises BadServers, after telling the operator if he is the one who asks."""
-    membership = Membership.decode(tree.roster)
+    membership = Membership.decode(tree.membership)
     request = wanted.request
     try:
         if request.new_members is None:

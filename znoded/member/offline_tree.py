@@ -16,7 +16,7 @@ from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.migration.apply import apply_unheard
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_roster
-from znoded.tree.reconfig import clear_roster
+from znoded.tree.reconfig import clear_membership
 from znoded.tree.tree import Tree
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
@@ -47,7 +47,7 @@ class OfflineTree:
 
     @property
     def membership(self) -> Membership:
-        return Membership.decode(self.tree.roster)
+        return Membership.decode(self.tree.membership)
 
     @property
     def loose_tables(self) -> Collection[bytes]:
@@ -64,7 +64,7 @@ class OfflineTree:
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
 
     def bootstrap(self, membership: Membership) -> None:
-        self.tree.roster = membership.encode() if membership.members else b""
+        self.tree.membership = membership.encode() if membership.members else b""
 
     def load(self, read_table: ReadTable) -> None:
         self.tree.load(read_table)
@@ -108,7 +108,7 @@ class OfflineTree:
             tree.apply(index, new_roster(now_us // US_PER_MS, membership.encode(), membership.text.encode()))
         else:
             tree.zxid, tree.time_ms = zxid, now_us // US_PER_MS
-            clear_roster(tree)
+            clear_membership(tree)
         if not tree.orders_writes:
             tree.history.log.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
 

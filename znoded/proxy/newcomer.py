@@ -106,7 +106,7 @@ class Guest:
             self._timer.stop()
 
     def _check(self) -> None:
-        now_s, membership = self._reactor.seconds(), self._tree.roster
+        now_s, membership = self._reactor.seconds(), self._tree.membership
         if self._upstream.reaches_leader or (self._upstream.address and self._upstream.stall):
             self._reached_s = now_s
         if membership and self._number in Membership.decode(membership).by_number:

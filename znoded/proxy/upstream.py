@@ -226,7 +226,7 @@ class Upstream:
 
     def propose_attach(self, command: bytes) -> bool:
         """On a full disk a standalone server may have room for it. A member of a cluster sends the client elsewhere."""
-        return (self.writable or not self._state.tree.roster) and self._propose(Kind.ATTACH, [command])
+        return (self.writable or not self._state.tree.membership) and self._propose(Kind.ATTACH, [command])
 
     def propose_change(self, command: bytes) -> bool:
         return self.writable and self._propose(Kind.CHANGE, [command])
@@ -352,7 +352,7 @@ class Upstream:
 
     def _follow_membership(self) -> None:
         """A worker has only its parent."""
-        if not self._state.is_worker and self.addresses.learn(self._state.tree.roster):
+        if not self._state.is_worker and self.addresses.learn(self._state.tree.membership):
             self._search.look_at(self._shuffled_addresses())
             if warning := self.addresses.warning:
                 log.warn("this proxy may lose its cluster: {warning}", warning=warning)

@@ -53,9 +53,9 @@ def new_term(time_ms: int, term: int, cell_secret: bytes, options: TreeOptions, 
     return encode_command(time_ms, 0, 0, 0, Command.NEW_TERM, b"", record)
 
 
-def made_reconfig(command: bytes, roster: bytes, text: bytes) -> bytes:
+def made_reconfig(command: bytes, membership: bytes, text: bytes) -> bytes:
     """A client's reconfig, as its leader makes it: `text` is the configuration without its version."""
-    return _decided(command, ErrorCode.OK, roster, text)
+    return _decided(command, ErrorCode.OK, membership, text)
 
 
 def refused_reconfig(command: bytes, err: ErrorCode) -> bytes:
@@ -63,14 +63,14 @@ def refused_reconfig(command: bytes, err: ErrorCode) -> bytes:
     return _decided(command, err, b"", b"")
 
 
-def _decided(command: bytes, err: ErrorCode, roster: bytes, text: bytes) -> bytes:
+def _decided(command: bytes, err: ErrorCode, membership: bytes, text: bytes) -> bytes:
     """Raises JuteError for bytes that are no command."""
     time_ms, session, attach, sequence, _, _ = Reader(command).unpack(HEAD)
-    record = encode_int(err) + encode_buffer(roster) + encode_buffer(text) + encode_buffer(command)
+    record = encode_int(err) + encode_buffer(membership) + encode_buffer(text) + encode_buffer(command)
     return encode_command(time_ms, session, attach, sequence, Command.DECIDED_RECONFIG, b"", record)
 
 
-def new_roster(time_ms: int, roster: bytes, text: bytes) -> bytes:
-    """Say who the members are; of no effect if the tree knows. `text` is the configuration without its version."""
-    record = encode_long(time_ms) + encode_buffer(roster) + encode_buffer(text)
+def new_roster(time_ms: int, membership: bytes, text: bytes) -> bytes:
+    """The command SET_MEMBERSHIP; of no effect if nothing changes. `text` is the configuration without its version."""
+    record = encode_long(time_ms) + encode_buffer(membership) + encode_buffer(text)
     return encode_command(time_ms, 0, 0, 0, Command.SET_MEMBERSHIP, b"", record)

@@ -2,8 +2,8 @@
 
 The tree does not know what a member is. A leader plans a change on the state in which it will be applied, and proposes
 the plan, or the code it is refused with; applying it only shows the result. `text` is ZooKeeper's configuration text
-without its last line, which tells the version: the zxid of the change. `roster` is the same for the members themselves,
-and opaque here.
+without its last line, which tells the version: the zxid of the change. `membership` is the encoded `Membership`, which
+is opaque here.
 """
 
 from __future__ import annotations
@@ -50,23 +50,23 @@ def reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
 def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """A reconfig that its leader decided: the reply is that of getData for CONFIG."""
     reader = Reader(command, at)
-    err, roster, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
+    err, membership, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
         raise Refused(_error_code(err))
-    return _show(tree, tree.time_ms, roster, text)
+    return _show(tree, tree.time_ms, membership, text)
 
 
-def set_roster(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """A leader says who its members are: not shown yet in a new cell, news after its members were set by hand."""
+def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
+    """A leader says who its members are: not shown yet in a new cluster, news after its members were set by hand."""
     reader = Reader(record)
-    time_ms, roster, text = reader.long(), reader.buffer() or b"", reader.buffer() or b""
-    if roster != tree.roster or not tree.config_version:
-        _show(tree, time_ms, roster, text)
+    time_ms, membership, text = reader.long(), reader.buffer() or b"", reader.buffer() or b""
+    if membership != tree.membership or not tree.config_version:
+        _show(tree, time_ms, membership, text)
 
 
-def clear_roster(tree: Tree) -> None:
+def clear_membership(tree: Tree) -> None:
     """The state becomes a standalone server's. Curator would follow a CONFIG that still named the old members."""
-    tree.roster = b""
+    tree.membership = b""
     tree.config_version = 0
     if data_bytes_of(tree.nodes[CONFIG]):
         _set_config(tree, tree.time_ms, b"")
@@ -123,9 +123,9 @@ def _is_next(session: Session, attach: int, sequence: int) -> bool:
     return attach == session.attach and sequence == session.sequence + 1
 
 
-def _show(tree: Tree, time_ms: int, roster: bytes, text: bytes) -> bytes:
+def _show(tree: Tree, time_ms: int, membership: bytes, text: bytes) -> bytes:
     """Let CONFIG say who is a member from this zxid on: the znode."""
-    tree.roster = roster
+    tree.membership = membership
     tree.config_version = tree.zxid
     return _set_config(tree, time_ms, b"%sversion=%x" % (text, tree.zxid))
 

@@ -5,7 +5,7 @@ created    path -> int: creations of children ever
 acls       path -> vector of ACL entries; absent for the open ACL
 kinds      path -> long: 0 for a container, the time to live in ms for a TTL node; absent for others
 sessions   id -> int timeout_ms, long attach, long sequence, then the password
-meta       zxid, term, cell_secret, options, session_numbers, history_oldest, roster, config_version;
+meta       zxid, term, cell_secret, options, session_numbers, history_oldest, roster (the membership), config_version;
            base and jumps, once the zxid has jumped; level and keyspace, from feature level 2; migration, during one;
            tenants, the zxid of the first policy, once there has been one;
            receipts, while a session has one; moves and ending_sessions, from feature level 3, while used;
@@ -152,7 +152,7 @@ def meta_of(tree: Tree) -> Changed:
         b"session_numbers": _encode_numbers(tree.session_numbers),
         HISTORY_OLDEST: LONG.pack(tree.history.oldest),
         HISTORY_TIME: LONG.pack(tree.history.log.dropped_time_ms) if tree.level >= Level.HEALING else None,
-        b"roster": tree.roster,
+        b"roster": tree.membership,
         b"config_version": LONG.pack(tree.config_version),
         b"migration": tree.migration.encode() if tree.migration else None,
         b"receipts": receipts.encode(tree.receipts) or None,
@@ -221,7 +221,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.cell_secret = meta[b"cell_secret"]
     tree.options = tree.options.decided(meta[b"options"], tree.level)
     tree.session_numbers = _decode_numbers(meta[b"session_numbers"])
-    tree.roster = meta[b"roster"]
+    tree.membership = meta[b"roster"]
     tree.config_version = LONG.unpack(meta[b"config_version"])[0]
     tree.nodes, tree.children, tree.children_bytes, tree.sessions = {}, {}, {}, {}
     tree.created, tree.acls, tree.kinds, tree.dirty = {}, {}, {}, Dirty()

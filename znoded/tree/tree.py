@@ -51,7 +51,7 @@ from znoded.tree.paths import names_bytes
 from znoded.tree.pulse import no_pulse
 from znoded.tree.quota import HardLimits
 from znoded.tree.receipts import record_receipts
-from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_roster
+from znoded.tree.reconfig import CONFIG, decided_reconfig, reconfig, set_membership
 from znoded.tree.sessions import Session, attach_session, close_session, create_session, expire_session
 from znoded.tree.set_acl import set_acl
 from znoded.tree.set_data import set_data
@@ -150,8 +150,8 @@ class Tree:
         self.voter_memory: dict[int, int] = {}
         self.memory_limit_bytes = memory.NO_LIMIT
         self.cell_secret = b""
-        #: Who the members of the cell are, opaque here, and the zxid since when; empty and 0 for a member alone.
-        self.roster = b""
+        #: The encoded `Membership`, opaque here, and the zxid of its last change; empty and 0 if standalone.
+        self.membership = b""
         self.config_version = 0
         #: Member -> the number in the id of the last session that it made.
         self.session_numbers: dict[int, int] = {}
@@ -478,7 +478,7 @@ INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     Op.CLOSE_SESSION: expire_session,
     Op.DELETE_CONTAINER: delete_container,
     Command.NEW_TERM: begin_term,
-    Command.SET_MEMBERSHIP: set_roster,
+    Command.SET_MEMBERSHIP: set_membership,
     ATTACH: attach_session,
     Command.RECEIPTS: record_receipts,
     Command.SET_MEMORY: memory.set_memory,

@@ -170,7 +170,7 @@ class Downstream:
     def _welcome(self) -> None:
         feed, backend, settings = self._feed, self._feed.backend, settings_of(self._state.config)
         oldest_index = feed.backlog.oldest.log_index
-        config, membership = self._state.config, self._state.tree.roster
+        config, membership = self._state.config, self._state.tree.membership
         members = (
             list(Membership.decode(membership).by_number)
             if membership and config.cell.members and not config.is_proxy
