@@ -409,7 +409,7 @@ def test_proxies_leave_a_diverged_member_at_once_and_one_with_its_tree_is_repair
     cell.create(b"/b")
     corrupt(odd.tree, b"/a")
     corrupt(host.tree, b"/a")
-    cell.until(lambda: host.member.state.divergences > 0 and not odd.parts.feed.has_subscribers)
+    cell.until(lambda: host.member.state.divergences > 0 and not odd.parts.feed.has_proxies)
     assert (odd.replica._running.digests._evidence, cell.served()) == (None, {b"data"})
     cell.until(lambda: not odd.runs)
     odd.start()

@@ -14,7 +14,7 @@ NEW_TERM = b"new term"
 
 def application_of(machine, on_fatal):
     """For a replica whose calls all go to this one object."""
-    return Application(machine, machine, machine, machine, on_fatal)
+    return Application(machine, machine, machine, machine, lambda *alarm: machine.member_diverged(*alarm), on_fatal)
 
 
 class StandaloneMachine:

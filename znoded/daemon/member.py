@@ -30,7 +30,7 @@ from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Role
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
-from znoded.member.application import DigestReports, Leadership, ReconfigPlanner, flow_of, weight_of
+from znoded.member.application import Leadership, ReconfigPlanner, flow_of, weight_of
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import members_report, membership_command
@@ -136,7 +136,8 @@ def assemble_member(
         planner=ReconfigPlanner(
             state.tree, lambda: replica.configuration, partial(state.client_log.allows, "reconfig")
         ),
-        digests=DigestReports(feed, front_end.alarms),
+        digests=feed,
+        on_diverged=lambda number, index: front_end.alarms.found(f"member {number}", index),
         on_fatal=front_end.fail,
         proxies=feed,
         restart=restart and partial(start_again, restart),

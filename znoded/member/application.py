@@ -1,4 +1,4 @@
-"""The parts of a replica's `Application` beside its state machine: flows, digests, membership and leadership."""
+"""The parts of a replica's `Application` beside its state machine: flows, membership and leadership."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
 from znoded.net.reactor.interface import wall_ms
-from znoded.proxy.feed.feed import Feed
-from znoded.server.monitors.alarms import Alarms
 from znoded.server.state import ServerState, tree_options
 from znoded.tree import reconfig
 from znoded.tree.commands import (
@@ -71,31 +69,6 @@ def weight_of(commands: Sequence[bytes]) -> int:
         elif len(command) > SMALL_BYTES:
             weight += len(command)
     return weight
-
-
-class DigestReports:
-    """A `DigestListener` that passes the results on to proxies and to the alarms."""
-
-    def __init__(self, feed: Feed, alarms: Alarms) -> None:
-        self._feed = feed
-        self._alarms = alarms
-
-    @property
-    def has_proxies(self) -> bool:
-        return self._feed.has_subscribers
-
-    @property
-    def diverged_proxies(self) -> int:
-        return self._feed.diverged_count
-
-    def digest_begun(self, index: int) -> None:
-        self._feed.digest_begun(index)
-
-    def digest_settled(self, index: int, value: int) -> None:
-        self._feed.digest_settled(index, value)
-
-    def member_diverged(self, number: int, index: int) -> None:
-        self._alarms.found(f"member {number}", index)
 
 
 class ReconfigPlanner:

@@ -279,7 +279,7 @@ class Downstream:
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
         self._has_asked = True
         if index and not any(cluster):
-            self._feed.diverged_count += 1
+            self._feed.diverged_proxies += 1
         position = Position(index, checksum) if cluster.hex() == self._feed.backend.cluster_id else None
         self._when_confirmed(partial(self._subscribe, position, history_bytes))
 

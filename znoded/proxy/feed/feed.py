@@ -76,7 +76,7 @@ class Feed(TreeObserver):
         #: Subscriptions that went on from the backlog, without a snapshot.
         self.resumed_count = 0
         #: How often a proxy asked for a snapshot because its copy differed.
-        self.diverged_count = 0
+        self.diverged_proxies = 0
         self._downstreams: dict[PeerConnection, Downstream] = {}
         self._sender = secrets.randbits(62) | 1 << 62  # of this process' usage reports; no raft id is that high
         #: For the `Welcome`.
@@ -88,7 +88,7 @@ class Feed(TreeObserver):
         self._usage = usage
 
     @property
-    def has_subscribers(self) -> bool:
+    def has_proxies(self) -> bool:
         return bool(self._subscribed())
 
     def proxies(self) -> list[ProxyStatus]:

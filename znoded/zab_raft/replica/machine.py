@@ -152,7 +152,7 @@ class MembershipPlanner(Protocol):
 
 
 class DigestListener(Protocol):
-    """Is told how the comparison of the members' states goes."""
+    """The proxies that follow this member, which compare their copies with the same digests."""
 
     @property
     def has_proxies(self) -> bool:
@@ -168,9 +168,6 @@ class DigestListener(Protocol):
     def digest_settled(self, index: int, value: int) -> None:
         """This is the cluster's digest at that index, whatever this member's is."""
 
-    def member_diverged(self, number: int, index: int) -> None:
-        """The state of this member differed from the cluster's at this index. May be repeated."""
-
 
 #: Makes the command by which the leader of a term puts a membership in force; None while that is too early in the term.
 MembershipCommand = Callable[[Membership, int], bytes | None]
@@ -183,6 +180,8 @@ class Application(NamedTuple):
     leader: LeaderListener
     planner: MembershipPlanner
     digests: DigestListener
+    #: Called with a member's number, and the log index at which its state differed from the cluster's. May be repeated.
+    on_diverged: Callable[[int, int], None]
     #: Called when the member must not go on: the process has to exit.
     on_fatal: Callable[[BaseException], None]
     #: Takes the proxies that dial the peer port.

@@ -103,6 +103,7 @@ class Digests:
         self._status = status
         self._machine = application.machine
         self._listener = application.digests
+        self._on_diverged = application.on_diverged
         self._driver = driver
         self._peers = peers
         self._members = members
@@ -259,7 +260,7 @@ class Digests:
         for raft_id, value in sorted(known.values.items()):
             if value != right and raft_id in node.configuration.members - known.reported:
                 known.reported.add(raft_id)
-                self._listener.member_diverged(self._members.number(raft_id), index)
+                self._on_diverged(self._members.number(raft_id), index)
 
     def _give_up(self, finding: str) -> None:
         """Keep the evidence; a later tick fails if the finding still stands, since the leader may change meanwhile."""

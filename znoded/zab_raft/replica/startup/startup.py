@@ -156,7 +156,7 @@ class Startup:
         if GIVEN_UP in str(error):
             self._given_up = self.directory.identity.cell
         if conflict := re.search(CommitConflict.PATTERN, str(error)):
-            application.digests.member_diverged(self.options.storage.member, int(conflict[1]))
+            application.on_diverged(self.options.storage.member, int(conflict[1]))
         self._open_directory(rejoins=True)
         self.floor, self.knows_cluster = None, True
         self._open_peers(application)
