@@ -44,9 +44,20 @@ def parts(node: Fields) -> Iterator[Fields]:
         yield from parts(node["items"])
 
 
+#: Keywords that say nothing about what is valid.
+ANNOTATIONS = frozenset(("description", "default", "contentEncoding"))
+#: Keywords that `schema.check` implements.
+CHECKED = frozenset(
+    (
+        "$ref", "additionalProperties", "anyOf", "enum", "items", "maxItems", "maxLength", "maximum", "minItems",
+        "minLength", "minimum", "not", "oneOf", "pattern", "properties", "required", "type",
+    )
+)  # fmt: skip
+
+
 def test_it_uses_only_what_the_checks_know() -> None:
     for each in schemas(schema.DOCUMENT):
-        assert set(each) <= schema.CHECKED | schema.ANNOTATIONS
+        assert set(each) <= CHECKED | ANNOTATIONS
 
 
 def test_every_input_has_a_bound() -> None:

@@ -20,14 +20,6 @@ from znoded.api.errors import bad_request
 
 Schema = Mapping[str, Any]
 
-#: Keywords that say nothing about what is valid.
-ANNOTATIONS = frozenset(("description", "default", "contentEncoding"))
-CHECKED = frozenset(
-    (
-        "$ref", "additionalProperties", "anyOf", "enum", "items", "maxItems", "maxLength", "maximum", "minItems",
-        "minLength", "minimum", "not", "oneOf", "pattern", "properties", "required", "type",
-    )
-)  # fmt: skip
 _PYTHON_TYPES = {"string": str, "integer": int, "boolean": bool, "array": list, "object": dict}
 
 DOCUMENT_BYTES = files(__package__).joinpath("openapi.json").read_bytes()
