@@ -9,13 +9,15 @@ from tests.jute.wire_records import (
     GetAllChildrenNumberReply,
     GetChildren2Reply,
     GetEphemeralsReply,
+    MultiReadReply,
+    MultiReadRequest,
     RequestHeader,
     SaslReply,
     SyncReply,
     WatcherEvent,
 )
 from znoded.jute.fields import Record
-from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest
+from znoded.jute.multi import MultiReply, MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.records import (
     Acl,

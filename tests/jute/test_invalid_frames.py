@@ -9,10 +9,10 @@ import pytest
 from tests.jute import factory
 from tests.jute.cases import CASES
 from tests.jute.factory import acl, i4, i8, multi, stat, string, strings, vector
-from tests.jute.wire_records import GetAclReply
+from tests.jute.wire_records import GetAclReply, MultiReadReply, MultiReadRequest
 from znoded.jute.fields import Record
 from znoded.jute.frames import FrameSplitter, FrameTooLong
-from znoded.jute.multi import MultiReadReply, MultiReadRequest, MultiReply, MultiRequest
+from znoded.jute.multi import MultiReply, MultiRequest
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import (
     ConnectRequest,

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
-from znoded.jute.fields import Buffer, Int, Record, StatField, Strings, UString, record
-from znoded.jute.records import Acls
+from collections.abc import Mapping
+from typing import Annotated
+
+from znoded.jute.fields import Buffer, Codec, Int, Record, StatField, Strings, UString, record
+from znoded.jute.multi import MULTI_HEADER, MultiItems, encode_requests, encode_results, reader_of_items
+from znoded.jute.ops import Op
+from znoded.jute.records import Acls, ErrorReply, GetChildrenReply, GetDataReply, PathWatchRequest
 
 
 @record
@@ -72,3 +77,28 @@ class GetAllChildrenNumberReply(Record):
     """getAllChildrenNumber: the number of all descendants."""
 
     total_number: Int
+
+
+_READS: Mapping[int, type[Record]] = {
+    Op.GET_DATA: PathWatchRequest,
+    Op.GET_CHILDREN: PathWatchRequest,
+}
+_READ_RESULTS: Mapping[int, type[Record]] = {
+    Op.GET_DATA: GetDataReply,
+    Op.GET_CHILDREN: GetChildrenReply,
+    Op.ERROR: ErrorReply,
+}
+
+
+@record
+class MultiReadRequest(Record):
+    """multiRead: getData and getChildren only, anything else is a JuteError. Their watch flags mean nothing."""
+
+    ops: Annotated[MultiItems, Codec(reader_of_items(_READS), encode_requests, MULTI_HEADER.size)]
+
+
+@record
+class MultiReadReply(Record):
+    """multiRead: the result of each op, ERROR for those that failed."""
+
+    results: Annotated[MultiItems, Codec(reader_of_items(_READ_RESULTS), encode_results, MULTI_HEADER.size)]

@@ -12,6 +12,7 @@ from functools import cache, partial
 
 import pytest
 
+from tests.jute.wire_records import MultiReadRequest
 from tests.tree.moves import step
 from tests.tree.reading import exists, get_children, get_children2, get_data
 from tests.tree.tenants import text
@@ -377,7 +378,7 @@ def single_reads(scene, count):
 def listings(scene, count):
     tree, identities = scene.tree, scene.user.identities
     operations = tuple((op, PathWatchRequest(scene.here, False)) for op in multi._READS) * count
-    request = multi.MultiReadRequest(operations).encode()
+    request = MultiReadRequest(operations).encode()
     scene.answered(Op.MULTI_READ, reads.multi_read(tree, request, identities, 1 << 25), request)
     for op, read in ((Op.GET_CHILDREN, get_children), (Op.GET_CHILDREN2, get_children2)) * count:
         scene.answered(op, read(tree, scene.here, identities))

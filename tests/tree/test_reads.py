@@ -7,11 +7,10 @@ import random
 import pytest
 
 from tests.jute.factory import i4, multi, string, strings
-from tests.jute.wire_records import GetAclReply, GetChildren2Reply
+from tests.jute.wire_records import GetAclReply, GetChildren2Reply, MultiReadRequest
 from tests.tree.reading import exists, get_children, get_children2, get_data
 from tests.tree.world import EPHEMERAL, OPEN, Client, World, only, world
 from znoded.jute.errors import ErrorCode
-from znoded.jute.multi import MultiReadRequest
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, GetDataReply

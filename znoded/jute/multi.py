@@ -1,4 +1,4 @@
-"""The records of multi and multiRead: operations or results, each behind a header of its own (protocol facts 8)."""
+"""The records of multi: operations or results, each behind a header of its own (protocol facts 8)."""
 
 from __future__ import annotations
 
@@ -19,9 +19,6 @@ from znoded.jute.records import (
     DeleteRequest,
     EmptyRecord,
     ErrorReply,
-    GetChildrenReply,
-    GetDataReply,
-    PathWatchRequest,
     SetDataRequest,
     StatReply,
 )
@@ -51,18 +48,9 @@ _WRITE_RESULTS: Mapping[int, type[Record]] = {
     Op.CREATE2: Create2Reply,
     Op.ERROR: ErrorReply,
 }
-_READS: Mapping[int, type[Record]] = {
-    Op.GET_DATA: PathWatchRequest,
-    Op.GET_CHILDREN: PathWatchRequest,
-}
-_READ_RESULTS: Mapping[int, type[Record]] = {
-    Op.GET_DATA: GetDataReply,
-    Op.GET_CHILDREN: GetChildrenReply,
-    Op.ERROR: ErrorReply,
-}
 
 
-def _reader_of_items(allowed: Mapping[int, type[Record]]) -> Callable[[Reader], MultiItems]:
+def reader_of_items(allowed: Mapping[int, type[Record]]) -> Callable[[Reader], MultiItems]:
     """A reader of records between headers, up to the end mark; an op that is not allowed is a JuteError."""
 
     def read(reader: Reader) -> MultiItems:
@@ -78,7 +66,7 @@ def _reader_of_items(allowed: Mapping[int, type[Record]]) -> Callable[[Reader], 
     return read
 
 
-_read_any_writes = _reader_of_items(_WRITES)
+_read_any_writes = reader_of_items(_WRITES)
 
 
 def _read_writes(reader: Reader) -> MultiItems:
@@ -93,11 +81,11 @@ def _read_writes(reader: Reader) -> MultiItems:
     return items
 
 
-def _encode_requests(items: MultiItems) -> bytes:
+def encode_requests(items: MultiItems) -> bytes:
     return b"".join([MULTI_HEADER.pack(op, False, -1) + item.encode() for op, item in items]) + MULTI_END
 
 
-def _encode_results(items: MultiItems) -> bytes:
+def encode_results(items: MultiItems) -> bytes:
     parts: list[bytes] = []
     for op, item in items:
         err = item.err if isinstance(item, ErrorReply) else ErrorCode.OK
@@ -109,25 +97,11 @@ def _encode_results(items: MultiItems) -> bytes:
 class MultiRequest(Record):
     """multi: writes and checks that succeed or fail as one; any other op, or bad flags of a create: JuteError."""
 
-    ops: Annotated[MultiItems, Codec(_read_writes, _encode_requests, MULTI_HEADER.size)]
+    ops: Annotated[MultiItems, Codec(_read_writes, encode_requests, MULTI_HEADER.size)]
 
 
 @record
 class MultiReply(Record):
     """multi: the result of each op; creates with a Stat as CREATE2, and every one as ERROR when the multi failed."""
 
-    results: Annotated[MultiItems, Codec(_reader_of_items(_WRITE_RESULTS), _encode_results, MULTI_HEADER.size)]
-
-
-@record
-class MultiReadRequest(Record):
-    """multiRead: getData and getChildren only, anything else is a JuteError. Their watch flags mean nothing."""
-
-    ops: Annotated[MultiItems, Codec(_reader_of_items(_READS), _encode_requests, MULTI_HEADER.size)]
-
-
-@record
-class MultiReadReply(Record):
-    """multiRead: the result of each op, ERROR for those that failed."""
-
-    results: Annotated[MultiItems, Codec(_reader_of_items(_READ_RESULTS), _encode_results, MULTI_HEADER.size)]
+    results: Annotated[MultiItems, Codec(reader_of_items(_WRITE_RESULTS), encode_results, MULTI_HEADER.size)]
