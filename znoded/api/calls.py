@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
-
-if TYPE_CHECKING:
-    from znoded.api.connections import ApiChannel
-    from znoded.api.streams import Stream
+from znoded.api.streams import Stream
+from znoded.net.http.channel import LimitedChannel
 
 #: The operations that wait for as long as their client says.
 WAITS = ("lock_acquire", "election_campaign")
@@ -23,12 +21,14 @@ class Call(Protocol):
     method: bytes
     path: bytes
     clientproto: bytes
-    channel: ApiChannel
     transport: Any
     #: Whether its client has left, or has cancelled it.
     is_gone: bool
     #: Ends it with the error `stopping`; set if its answer can take any time.
     interrupt: Callable[[], None] | None
+
+    @property
+    def channel(self) -> LimitedChannel: ...
 
     @property
     def body(self) -> bytes: ...

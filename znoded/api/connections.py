@@ -11,11 +11,11 @@ from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
 from znoded.api.multiplexer import Multiplexer
 from znoded.api.sink import StreamSink
+from znoded.api.streams import Stream
 from znoded.net.http.channel import DONE, LimitedChannel, LimitedRequest, Refusal
 
 if TYPE_CHECKING:
     from znoded.api.site import ApiSite
-    from znoded.api.streams import Stream
 
 
 class ApiChannel(LimitedChannel):

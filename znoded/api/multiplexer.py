@@ -18,12 +18,12 @@ from znoded import multiplex
 from znoded.api import errors
 from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
+from znoded.api.streams import Stream
 from znoded.net.http.channel import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of
 
 if TYPE_CHECKING:
     from znoded.api.connections import ApiRequest
-    from znoded.api.streams import Stream
 
 MIB = 1024 * 1024
 #: What an open call counts for, in addition to its request.

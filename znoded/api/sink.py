@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, Protocol
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
 from znoded.api.backpressure import Unread
+from znoded.api.streams import Stream
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for
 
@@ -15,22 +16,12 @@ from znoded.net.sender import sender_for
 LINGER_S = 5.0
 
 
-class Writer(Protocol):
-    """Who writes into a sink: a stream."""
-
-    def resumed(self) -> None:
-        """The client has read what was sent."""
-
-    def cut(self) -> int:
-        """See `SlowConsumer`: let go of the client with `Sink.abort`."""
-
-
 class StreamSink:
     """Sends bytes that it shares with other sinks: it keeps no copy of what its client has not read yet."""
 
-    def __init__(self, request: LimitedRequest, writer: Writer, unread: Unread) -> None:
+    def __init__(self, request: LimitedRequest, stream: Stream, unread: Unread) -> None:
         request.write(b"")
-        self._writer = writer
+        self._stream = stream
         self._unread = unread
         self._waiting: deque[bytes] = deque()
         self._sent = 0  # of the first of them
@@ -75,7 +66,7 @@ class StreamSink:
 
     def cut(self) -> int:
         """See `SlowConsumer`."""
-        return self._writer.cut()
+        return self._stream.cut()
 
     def _write(self) -> None:
         while self._waiting and not self._sender.blocked:
@@ -96,7 +87,7 @@ class StreamSink:
         if self._is_finishing:
             self._sender.finish()
         elif not self._sender.blocked:
-            self._writer.resumed()
+            self._stream.resumed()
 
     def _let_go(self) -> None:
         while self._waiting:

@@ -17,7 +17,7 @@ from znoded.api.feed import Feed
 from znoded.api.locks import Locks
 from znoded.api.multiplexer import Reservations
 from znoded.net.balancers import Balancers
-from znoded.net.http.channel import LimitedSite, Refusal
+from znoded.net.http.channel import LimitedChannel, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
@@ -45,7 +45,7 @@ class ApiSite(LimitedSite):
         #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
         self.requests: Counter[tuple[str, str]] = Counter()
         #: The requests under way, with the connection of each that waits for a lock or an election.
-        self.answering: dict[Deferred[Any], ApiChannel | None] = {}
+        self.answering: dict[Deferred[Any], LimitedChannel | None] = {}
         self.locks = Locks(self.backend)
         self.api = Api(self)
         super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
