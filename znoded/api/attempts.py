@@ -17,10 +17,6 @@ REQUEST_BYTES = 4
 OnWait = Callable[[], None]
 
 
-def nothing() -> None:
-    """The `OnWait` of a caller that does not care."""
-
-
 class Wish(NamedTuple):
     """What is wanted: a lock, by a session; `contender` names the attempt, `value` is what others are told of it.
 
@@ -34,7 +30,7 @@ class Wish(NamedTuple):
     acl: Acls | None
     identities: Identities
     asked_at: int | None
-    on_wait: OnWait = nothing
+    on_wait: OnWait
 
 
 class Attempt:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from znoded.api.attempts import OnWait, Wish, new_contender, nothing
+from znoded.api.attempts import OnWait, Wish, new_contender
 from znoded.api.backend import Backend
 from znoded.api.items import Fields, acl_of, bytes_of, text_of
 from znoded.api.locks import Locks
@@ -25,11 +25,11 @@ class LockOperations:
         self._sessions = Sessions(backend)
         self._locks = locks
 
-    async def lock_acquire(self, asked: Fields, identities: Identities, on_wait: OnWait = nothing) -> Fields:
+    async def lock_acquire(self, asked: Fields, identities: Identities, on_wait: OnWait) -> Fields:
         """Wait for a lock."""
         return await self._acquire(asked, asked["lock"], "token", identities, on_wait)
 
-    async def election_campaign(self, asked: Fields, identities: Identities, on_wait: OnWait = nothing) -> Fields:
+    async def election_campaign(self, asked: Fields, identities: Identities, on_wait: OnWait) -> Fields:
         """Wait to be elected: an election is a lock whose token is the epoch."""
         return await self._acquire(asked, asked["election"], "epoch", identities, on_wait)
 
