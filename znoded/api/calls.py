@@ -10,10 +10,6 @@ from znoded.api.lines import Form
 from znoded.api.streams import Stream
 from znoded.net.http.channel import LimitedChannel
 
-#: The operations that wait for as long as their client says.
-WAITS = ("lock_acquire", "election_campaign")
-STREAMS = ("watch", "election_observe")
-
 
 class Call(Protocol):
     """What the dispatcher needs of a request. The names in camel case are Twisted's."""

@@ -16,7 +16,7 @@ from twisted.web.server import NOT_DONE_YET
 from znoded import multiplex
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
-from znoded.api.calls import STREAMS, WAITS, Call
+from znoded.api.calls import Call
 from znoded.api.connections import ApiRequest
 from znoded.api.items import Fields, with_text
 from znoded.api.lines import Form, line
@@ -25,7 +25,7 @@ from znoded.api.lock_operations import LockOperations
 from znoded.api.observers import LeaderStream
 from znoded.api.operations import Operations
 from znoded.api.request import asked_of, form_of, hosts_of, identities_of, last_event_id
-from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, Schema
+from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, STREAMS, WAITS, Schema
 from znoded.api.streams import Stream, WatchStream
 from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities

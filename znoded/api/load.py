@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from znoded.api.items import Fields
+from znoded.api.schema import PATH_FIELDS, WRITES
 from znoded.jute.ops import Op
 from znoded.status.load.observer import Load, Operation
 from znoded.tree.acl import Identities
 
-_PATH_FIELDS = ("key", "prefix", "lock", "election")
 #: What a read is in ZooKeeper's protocol. The others count as a read of their path, and not in the metrics.
 _READS = {"get": Op.GET_DATA, "list": Op.GET_CHILDREN2, "range": Op.GET_DATA}
-_WRITES = frozenset(("txn", "delete", "lock_acquire", "election_campaign", "lock_release"))
 
 
 class Caller(NamedTuple):
@@ -33,7 +32,7 @@ def observe(load: Load, caller: Caller, operation: str, asked: Fields) -> None:
         operations: list[Operation] = [(True, _path_of(compare), 0) for compare in asked["compare"]]
         operations += [(op["op"] == "get", _path_of(op), _value_bytes(op)) for op in asked["then"] or asked["else"]]
         load.writes(caller, operations, weight)
-    elif operation in _WRITES:
+    elif operation in WRITES:
         load.writes(caller, [(False, path, _value_bytes(asked))], weight)
     else:
         load.read(caller, _READS.get(operation, Op.SYNC), path, weight)
@@ -46,7 +45,7 @@ def observe_range(load: Load, caller: Caller, asked: Fields, reply_bytes: int) -
 
 
 def _path_of(fields: Fields) -> bytes:
-    text: str = next((fields[name] for name in _PATH_FIELDS if name in fields), "")
+    text: str = next((fields[name] for name in PATH_FIELDS if name in fields), "")
     return text.encode(errors="replace")
 
 

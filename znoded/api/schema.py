@@ -25,6 +25,13 @@ _PYTHON_TYPES = {"string": str, "integer": int, "boolean": bool, "array": list, 
 DOCUMENT_BYTES = files(__package__).joinpath("openapi.json").read_bytes()
 DOCUMENT: Schema = json.loads(DOCUMENT_BYTES)
 
+#: The operations that wait for as long as their client says.
+WAITS = ("lock_acquire", "election_campaign")
+STREAMS = ("watch", "election_observe")
+WRITES = frozenset(("txn", "delete", "lock_acquire", "election_campaign", "lock_release"))
+#: The fields of a request that name a key.
+PATH_FIELDS = ("key", "prefix", "lock", "election")
+
 
 def resolved(schema: Schema) -> Schema:
     """The schema that a $ref leads to."""

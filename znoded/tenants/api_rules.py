@@ -7,14 +7,12 @@ from collections.abc import Callable
 
 from znoded.api import errors
 from znoded.api.items import Fields, text_of
+from znoded.api.schema import PATH_FIELDS, WRITES
 from znoded.jute.errors import ErrorCode
 from znoded.tenants.tenancy import Costs, Tenancy
 from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase
 from znoded.tree.tree import Tree
-
-PATH_FIELDS = ("key", "prefix", "lock", "election")
-_WRITES = frozenset(("txn", "delete", "lock_acquire", "election_campaign", "lock_release"))
 
 
 class ApiRules:
@@ -32,7 +30,7 @@ class ApiRules:
         tenancy = self._tenancy
         paths = Counter(asked[field].encode() for field in PATH_FIELDS if field in asked)
         branches = [Counter(op["key"].encode() for op in asked.get(field, ())) for field in ("then", "else", "compare")]
-        costs = tenancy.costs(WRITE if operation in _WRITES else READ, paths, identities)
+        costs = tenancy.costs(WRITE if operation in WRITES else READ, paths, identities)
         for branch in branches:
             writes, reads = tenancy.costs(WRITE, branch, identities), tenancy.costs(READ, branch, identities)
             written = {usage for usage, _ in writes}

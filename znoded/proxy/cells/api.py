@@ -18,6 +18,7 @@ from znoded.api.dispatch import Api
 from znoded.api.items import Fields, text_of
 from znoded.api.metrics import connection_metrics, request_metrics, stream_metrics
 from znoded.api.request import identities_of
+from znoded.api.schema import PATH_FIELDS
 from znoded.api.sessions import has_ended, is_issued, is_open
 from znoded.api.site import ApiSite
 from znoded.http.reads import READ_LANE
@@ -28,7 +29,6 @@ from znoded.proxy.cells.cell import Cell, confirmed
 from znoded.proxy.cells.placement import Unplaced, maybe_in
 from znoded.proxy.cells.router import Router
 from znoded.proxy.cells.routes import Caller, Target
-from znoded.tenants.api_rules import PATH_FIELDS
 from znoded.tree.acl import Identities
 from znoded.tree.moves.state import TenantState, is_above_tenants, roots_of, tenant_of
 
