@@ -8,15 +8,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.api.harness import ApiHouse
 from tests.api.streams import MIB, block_after_each_write, watch
-from znoded.api.metrics import api_metrics
 from znoded.api.site import ApiSite
 from znoded.status.prometheus import MetricCollector
 
 
-def metrics(api: ApiSite | None) -> dict[tuple[str, ...], float]:
+def metrics(api: ApiSite) -> dict[tuple[str, ...], float]:
     """Each metric by its name and the values of its labels."""
     registry = CollectorRegistry()
-    registry.register(MetricCollector(lambda: api_metrics(api)))
+    registry.register(MetricCollector(api.metrics))
     families = text_string_to_metric_families(generate_latest(registry).decode())
     samples = [sample for family in families for sample in family.samples if not sample.name.endswith("_created")]
     told: dict[tuple[str, ...], float] = {}
@@ -111,7 +110,3 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
     house.put("/a", bytes(500_000))
     told = metrics(house.site)
     assert (told["unread_bytes",], told["slow_readers_cut_total",]) == (0, 1)
-
-
-def test_an_api_that_is_not_served_has_no_metrics() -> None:
-    assert metrics(None) == {}

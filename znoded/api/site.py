@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -16,6 +17,7 @@ from znoded.api.dispatch import NO_OPERATION, Api
 from znoded.api.feed import Feed
 from znoded.api.locks import Locks
 from znoded.api.multiplexer import Reservations
+from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.balancers import Balancers
 from znoded.net.http.channel import LimitedChannel, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
@@ -118,3 +120,28 @@ class ApiSite(LimitedSite):
     def count_refusal(self, error: errors.ApiError) -> None:
         """A request reached no handler."""
         self.requests[NO_OPERATION, error.code] += 1
+
+    def metrics(self) -> Iterator[Metric]:
+        """For /metrics. docs/reference/metrics.md names each with its unit."""
+        yield from self.request_metrics()
+        yield from self.connection_metrics()
+        yield from self.stream_metrics()
+
+    def request_metrics(self) -> Iterator[Metric]:
+        """Of the requests that this site answered."""
+        for (operation, result), count in sorted(self.requests.items()):
+            yield counter("api_requests", count, "requests", "Answered", PARENT, operation=operation, result=result)
+
+    def connection_metrics(self) -> Iterator[Metric]:
+        """Of the port, which the cells of a proxy share."""
+        yield counter("api_slow_readers_cut", self.unread.cut_count, "clients", "Cut off for unread output", PARENT)
+        yield gauge("api_connections", self.connections_count, "connections", "Open connections", PARENT)
+        yield gauge("api_unread_bytes", self.unread.total_bytes, "bytes", "Output that clients have not read", PARENT)
+
+    def stream_metrics(self) -> Iterator[Metric]:
+        """Of the requests that stay open."""
+        yield gauge("api_streams", len(self.feed), "streams", "Open watches and observers", PARENT)
+        yield gauge("api_stream_lag", self.feed.lag, "revisions", "Lag of the stream furthest behind", PARENT)
+        yield gauge(
+            "api_waiting_acquires", self.locks.waiting_count, "requests", "Waiting for a lock or an election", PARENT
+        )

@@ -11,7 +11,6 @@ from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 
 from znoded.access import kerberos
 from znoded.admin.listeners import OperatorListeners
-from znoded.api.metrics import api_metrics
 from znoded.api.site import ApiSite
 from znoded.config import Config
 from znoded.daemon.features import Feature
@@ -100,7 +99,9 @@ def native_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainabl
             site.abort_connections()
 
     server.shedding.api = lambda: site
-    feature = Feature(listener.start, stop, listener.drain, disconnect, metrics=[lambda: api_metrics(site)])
+    feature = Feature(
+        listener.start, stop, listener.drain, disconnect, metrics=[lambda: site.metrics() if site else ()]
+    )
     return feature, lambda: list(site.open_channels) if site else []
 
 

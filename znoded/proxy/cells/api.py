@@ -16,7 +16,6 @@ from znoded.api.backend import Backend
 from znoded.api.calls import Call
 from znoded.api.dispatch import Api
 from znoded.api.items import Fields, text_of
-from znoded.api.metrics import connection_metrics, request_metrics, stream_metrics
 from znoded.api.request import identities_of
 from znoded.api.schema import PATH_FIELDS
 from znoded.api.sessions import has_ended, is_issued, is_open
@@ -66,14 +65,14 @@ class SharedSite(ApiSite):
 
     def metrics(self) -> Iterator[Metric]:
         """Those that belong to no cell."""
-        yield from request_metrics(self)
-        yield from connection_metrics(self)
+        yield from self.request_metrics()
+        yield from self.connection_metrics()
 
     def metrics_of(self, cell: Cell) -> Iterator[Metric]:
         """Those of one cell."""
         if site := self.sites.get(cell):
-            yield from request_metrics(site)
-            yield from stream_metrics(site)
+            yield from site.request_metrics()
+            yield from site.stream_metrics()
 
     def _end_stray_streams(self) -> None:
         """A stream that waits for a name here would never hear of a tenant of that name in another cell."""
