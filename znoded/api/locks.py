@@ -19,8 +19,7 @@ from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import Fields, session_id_of, text_of, value_of
 from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
-from znoded.api.turns import Turns
-from znoded.api.waiting import shielded
+from znoded.api.waiting import Turns, shielded
 from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import DELETED

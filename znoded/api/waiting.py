@@ -1,11 +1,12 @@
-"""Waiting for time to go by, and for what commands bring about; and work that goes on whoever asked for it."""
+"""Waiting for time to go by, for a turn, and for what commands bring about; and work that goes on whoever asked for it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
+from contextlib import asynccontextmanager
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred, TimeoutError
+from twisted.internet.defer import CancelledError, Deferred, DeferredSemaphore, TimeoutError
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -143,3 +144,27 @@ class Waiting(TreeObserver):
                     done.callback(None)
         for wake in self.woken:
             wake()
+
+
+class Turns:
+    """Lets `limit` callers of each client in at a time, in the order of their arrival."""
+
+    def __init__(self, waiting: Waiting, limit: int) -> None:
+        self._waiting = waiting
+        self._limit = limit
+        self._by_client: dict[Hashable, DeferredSemaphore] = {}
+
+    @asynccontextmanager
+    async def of(self, client: Hashable) -> AsyncIterator[None]:
+        """Wait for a turn, which lasts until the end of the block."""
+        places = self._by_client.setdefault(client, DeferredSemaphore(self._limit))
+        is_full = not places.tokens
+        await places.acquire()
+        try:
+            if is_full:  # thousands that are done at once would each run inside the release of the one before
+                await self._waiting.sleep(0)
+            yield
+        finally:
+            places.release()
+            if places.tokens == self._limit:
+                self._by_client.pop(client, None)
