@@ -8,7 +8,7 @@ from twisted.internet.tcp import Server
 from twisted.internet.testing import MemoryReactorClock
 
 from znoded.jute.frames import frame
-from znoded.net.peer_transport import BULK_BYTES, USUAL_BYTES
+from znoded.net.socket_options import BULK_BYTES, USUAL_BYTES
 from znoded.zab_raft.peers.connection import PeerConnection
 
 

@@ -1,4 +1,4 @@
-"""Socket options that not every system has."""
+"""Tuning of the connections between servers: socket options that not every system has, and large reads and writes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import sys
 from contextlib import suppress
 from typing import Any
 
+from twisted.internet.tcp import Connection
+
 #: Linux's numbers, which Python does not name. The last two came with Linux 6.15.
 TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
 #: The least time that TCP adds to the round trip before it sends a packet again; its default is 200 ms. A kernel with a
@@ -14,6 +16,10 @@ TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
 RETRANSMIT_LEAST_MS = (20, 8)
 #: The longest pause between two retransmissions; the default is two minutes.
 RETRANSMIT_MOST_MS = 1_000
+#: Twisted reads 64 KiB and writes 128 KiB of each connection in an iteration. When thousands of clients make iterations
+#: long, the replication stream would fall behind by seconds.
+BULK_BYTES = 1 << 20
+USUAL_BYTES = Connection.bufferSize
 
 
 def tcp_socket_of(transport: Any) -> socket.socket | None:
@@ -60,3 +66,25 @@ def detect_dead_peer(connection: socket.socket, timeout_s: int) -> None:
     for name, value in options.items():
         with suppress(AttributeError, OSError):
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def push(transport: Any) -> None:
+    """Write as much as the socket takes now. The reactor finds a broken connection later by itself."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, Connection) and tcp.connected and not tcp.disconnecting:
+        tcp.doWrite()
+
+
+def allow_bulk(transport: Any) -> None:
+    """For a TCP transport, or TLS on one. `fit_reads` has to follow each read."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, Connection):
+        tcp.SEND_LIMIT = BULK_BYTES
+
+
+def fit_reads(transport: Any, received_bytes: int) -> None:
+    """Read into a large buffer only after a large read: allocating one takes longer than a small read does."""
+    tcp = getattr(transport, "transport", transport)
+    if isinstance(tcp, Connection):
+        # With TLS, a full read may give up to one record less.
+        tcp.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES // 2 else USUAL_BYTES

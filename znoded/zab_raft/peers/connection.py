@@ -17,10 +17,9 @@ from twisted.python.failure import Failure
 
 from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.primitives import JuteError
-from znoded.net.peer_transport import allow_bulk, fit_reads, push
 from znoded.net.reactor.interface import Reactor
 from znoded.net.sender import sender_for
-from znoded.net.socket_options import detect_dead_peer, retransmit_quickly, tcp_socket_of
+from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, push, retransmit_quickly, tcp_socket_of
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
 
 #: About so much is handed to the transport at once when it has room again.
