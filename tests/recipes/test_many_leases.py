@@ -8,9 +8,9 @@ import pytest
 from tests.recipes.handlers import start
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import WINDOW, Dispatcher, Priority
 from znoded.recipes.listings import LONG
-from znoded.recipes.per_client import per_client
 from znoded.testing import Cluster
 
 HELD, WAITING = 200, 100

@@ -17,13 +17,12 @@ from kazoo.exceptions import (
 )
 
 from znoded.recipes.clock import Clock, Event
-from znoded.recipes.connection import Connection
+from znoded.recipes.connection import Connection, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
 from znoded.recipes.lease import CONFIRMATIONS, Lease, OnStanding
 from znoded.recipes.listings import Listings
 from znoded.recipes.names import Contender, own, prefixes
-from znoded.recipes.per_client import per_client
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.tenure import Tenure

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
@@ -24,6 +25,8 @@ _SETTINGS = (
     "auth_data", "ca", "certfile", "check_hostname", "keyfile", "keyfile_password", "logger", "randomize_hosts",
     "read_only", "use_ssl", "verify_certs",
 )  # fmt: skip
+
+T = TypeVar("T")
 
 
 def check_client(client: Any) -> None:
@@ -123,3 +126,10 @@ def connected(client: Any) -> Iterator[Any]:
         yield connection.client
     finally:
         connection.close()
+
+
+def per_client(client: Any, make: Callable[..., T], *arguments: object) -> T:
+    """The one `make(client, *arguments)` of this client in this process. It lives as long as the client."""
+    parts: dict[object, T] = vars(client).setdefault("_znoded_parts", {})
+    key = (os.getpid(), make, *map(id, arguments))
+    return parts[key] if key in parts else parts.setdefault(key, make(client, *arguments))

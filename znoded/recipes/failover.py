@@ -12,8 +12,8 @@ from collections import Counter
 from contextlib import closing, suppress
 from typing import Any
 
-from znoded.recipes.granted_timeout import connect
-from znoded.recipes.per_client import per_client
+from znoded.recipes.connection import per_client
+from znoded.recipes.session import connect
 
 #: The share of the session timeout without any reply after which a server is left. It is twice that if the client
 #: has only one host, which may be a load balancer, and half of that for a server that is being connected to.

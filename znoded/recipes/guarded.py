@@ -7,9 +7,9 @@ from typing import Any, Self
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 
 from znoded.forks import Origin
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost
-from znoded.recipes.per_client import per_client
 
 #: Nobody sets the data of a lock's znode. Who does takes its place from the holder.
 HELD_VERSION = 0

@@ -16,8 +16,8 @@ from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.states import EventType, KazooState
 
 from znoded.recipes.clock import Clock
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id
-from znoded.recipes.per_client import per_client
 from znoded.recipes.session import ENDED, UNANSWERED
 from znoded.recipes.tenure import Standing, Tenure
 

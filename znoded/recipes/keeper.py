@@ -11,11 +11,11 @@ from typing import Any
 
 from znoded.forks import Origin
 from znoded.recipes.clock import Clock, Event
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply
 from znoded.recipes.errors import SessionTimeoutUnknown
 from znoded.recipes.failover import Failover
 from znoded.recipes.holding import Confirmation, Holding
-from znoded.recipes.per_client import per_client
 from znoded.recipes.session import SessionTimeout
 from znoded.recipes.tenure import Standing
 

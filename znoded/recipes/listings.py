@@ -6,9 +6,9 @@ import threading
 from functools import lru_cache
 from typing import Any
 
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
-from znoded.recipes.per_client import per_client
 
 #: For so many paths with more than `LONG` children, the process keeps the latest queue, to parse only new names.
 REMEMBERED, LONG = 8, 100

@@ -11,10 +11,10 @@ from typing import Any
 from kazoo.exceptions import NoNodeError
 
 from znoded.recipes.clock import Event
+from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send
 from znoded.recipes.guarded import HELD_VERSION
 from znoded.recipes.names import KEPT, own
-from znoded.recipes.per_client import per_client
 from znoded.recipes.session import ENDED, UNANSWERED
 
 log = logging.getLogger("znoded.recipes")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from znoded.recipes.per_client import per_client
+from znoded.recipes.connection import per_client
 
 
 class Watching:
