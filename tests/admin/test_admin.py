@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from tests.admin.harness import Admin, response
 from tests.status.fakes import Connection, Server
-from znoded.admin.metrics import Metrics
+from znoded.admin.listeners import Metrics
 from znoded.admin.status import Status
 from znoded.backup.routes import Backup
 from znoded.config import HARMLESS_WORDS

@@ -13,9 +13,8 @@ from tests.status.fakes import Server
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, counter, durations, gauge, info
 from znoded.process.garbage_collection import GarbageCollection
-from znoded.status.process import garbage_metrics
+from znoded.status.process import INTERVAL_S, StallMonitor, garbage_metrics
 from znoded.status.prometheus import QUANTILE_WINDOW_S, MetricCollector, ZooKeeperCollector, server_metrics
-from znoded.status.stalls import INTERVAL_S, StallMonitor
 
 
 def scrape(collector: Collector) -> dict[str, float]:

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
+from prometheus_client import CollectorRegistry, ProcessCollector
+from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.error import CannotListenError
@@ -13,22 +15,39 @@ from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
 from znoded.addresses import Address
-from znoded.admin.metrics import Metrics
 from znoded.config.schema import AdminConfig
 from znoded.config.tls_tables import TlsTable
 from znoded.http.gate import Access, Gate
 from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS, OperatorSite
-from znoded.http.route import Route, RunsOn
+from znoded.http.route import Call, Reply, Route, RunsOn
 from znoded.http.router import Router
 from znoded.metrics.metric import Metric, MetricSource
 from znoded.net.listen import Listener
 from znoded.net.reactor.interface import Reactor
 from znoded.status.certificates import CertificateExpiry
+from znoded.status.process import StallMonitor
 from znoded.status.prometheus import MetricCollector, ZooKeeperCollector, server_metrics
 from znoded.status.server_status import ServerStatus
-from znoded.status.stalls import StallMonitor
 
 log = Logger()
+
+#: Every Prometheus and every agent reads this version, and the metrics need nothing of a later one.
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
+
+class Metrics:
+    """GET /metrics: what the collectors have, and the metrics of the process, in Prometheus' text format."""
+
+    def __init__(self, *collectors: Collector) -> None:
+        self._registry = CollectorRegistry()
+        for collector in collectors:
+            self._registry.register(collector)
+        ProcessCollector(registry=self._registry)
+
+    async def scrape(self, call: Call) -> Reply:
+        """All of them."""
+        return Reply(generate_latest(self._registry), CONTENT_TYPE)
+
 
 METRICS_PORT_ROUTES = (Route("GET", "/metrics", Metrics.scrape, Access.STATUS, RunsOn.ALL),)
 

@@ -11,8 +11,8 @@ from prometheus_client.registry import Collector
 from znoded.access.operator import OperatorAccess
 from znoded.admin.alarms import AlarmRoutes
 from znoded.admin.changes import Changes
+from znoded.admin.listeners import Metrics
 from znoded.admin.load import LoadReports
-from znoded.admin.metrics import Metrics
 from znoded.admin.sessions import Sessions, expire_error
 from znoded.admin.sizes import SubtreeSizes
 from znoded.admin.status import LookAtReadiness, Status
