@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
@@ -9,6 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.api.harness import ApiHouse
 from tests.api.streams import MIB, block_after_each_write, watch
 from znoded.api.site import ApiSite
+from znoded.daemon.common_features import native_api
 from znoded.status.prometheus import MetricCollector
 
 
@@ -110,3 +113,8 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
     house.put("/a", bytes(500_000))
     told = metrics(house.site)
     assert (told["unread_bytes",], told["slow_readers_cut_total",]) == (0, 1)
+
+
+def test_an_api_that_is_not_served_has_no_metrics() -> None:
+    feature, _ = native_api(Mock())
+    assert [metric for source in feature.metrics for metric in source()] == []
