@@ -32,7 +32,7 @@ from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
-from znoded.process.json_log import JsonFileObserver
+from znoded.process.json_log import json_file_observer
 from znoded.proxy.cells.router import Router
 from znoded.proxy.link import Route
 from znoded.proxy.upstream import Upstream
@@ -78,7 +78,7 @@ def run() -> None:
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
     levels = LogLevelFilterPredicate(LogLevel.info)
     levels.setLogLevelForNamespace("twisted", LogLevel.warn)
-    observer: Any = JsonFileObserver(sys.stdout.write, sys.stdout.flush)
+    observer = json_file_observer(sys.stdout)
     globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
     reactor = set_up_reactor()
     exit_on_fatal_errors()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import math
 import syslog
-from collections.abc import Callable
 from datetime import UTC, datetime
+from typing import Any
 
-from twisted.logger import ILogObserver, LogEvent, LogLevel, formatEvent
+from twisted.logger import FileLogObserver, ILogObserver, LogEvent, LogLevel, formatEvent
 from zope.interface import implementer
 
 _PRIORITIES = {
@@ -44,18 +44,9 @@ def _plain(value: object) -> object:
     return value if is_json else str(value)
 
 
-@implementer(ILogObserver)
-class JsonFileObserver:
+def json_file_observer(file: Any) -> FileLogObserver:
     """Writes each event with one call, so that neither threads nor a rotation split a line."""
-
-    def __init__(self, write: Callable[[str], object], flush: Callable[[], object]) -> None:
-        self._write = write
-        self._flush = flush
-
-    def __call__(self, event: LogEvent) -> None:
-        """Write one event."""
-        self._write(json_line(event) + "\n")
-        self._flush()
+    return FileLogObserver(file, lambda event: json_line(event) + "\n")
 
 
 @implementer(ILogObserver)

@@ -14,7 +14,7 @@ from twisted.internet.process import reapProcessHandlers
 from twisted.logger import ILogObserver, Logger, textFileLogObserver
 
 from znoded.net.reactor.interface import Reactor, looping_call
-from znoded.process.json_log import JsonFileObserver, JsonSyslogObserver
+from znoded.process.json_log import JsonSyslogObserver, json_file_observer
 from znoded.process.log_file import LogFile
 
 DEFAULT_PID_FILE = "twistd.pid"
@@ -76,7 +76,7 @@ class ProcessService(MultiService):
         if options.get("syslog"):
             return JsonSyslogObserver(options["prefix"])
         file = self._log_file or (sys.stdout if options["nodaemon"] else None)
-        return file and JsonFileObserver(file.write, file.flush)
+        return file and json_file_observer(file)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
