@@ -16,6 +16,7 @@ from twisted.internet.task import deferLater
 from znoded.http.errors import RouteError, unavailable
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
+from znoded.status.server_view import AvailabilityView
 from znoded.tree.acl import READ, Acls, Identities, allowed
 from znoded.tree.history.history import Compacted, FutureRevision, PastNode
 from znoded.tree.history.segment import Unreadable
@@ -45,19 +46,10 @@ class ReadIndex(Protocol):
         """`done(True)` comes when all that was committed before the call is applied here."""
 
 
-class Serving(Protocol):
-    """Whether a member or a proxy serves."""
-
-    @property
-    def serving(self) -> bool: ...
-    @property
-    def turns_clients_away(self) -> bool: ...
-
-
 class Reads:
     """The reads of one listener. They raise RouteError, and none holds the reactor for long."""
 
-    def __init__(self, tree: Tree, availability: Serving, gate: ReadIndex | None, clock: Reactor) -> None:
+    def __init__(self, tree: Tree, availability: AvailabilityView, gate: ReadIndex | None, clock: Reactor) -> None:
         self.tree = tree
         self.clock = clock
         self._availability = availability
