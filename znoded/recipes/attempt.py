@@ -20,14 +20,15 @@ from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
-from znoded.recipes.lease import CONFIRMATIONS, Lease, OnStanding
+from znoded.recipes.keeper import CONFIRMATIONS
+from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.listings import Listings
 from znoded.recipes.names import Contender, own, prefixes
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.tenure import Tenure
 from znoded.recipes.wakeups import Wakeups
-from znoded.recipes.watching import watching
+from znoded.recipes.watching import Watching
 
 #: How long a failed attempt waits for its place in the queue to be gone, which goes on behind its back then.
 TIDY_PATIENCE_S = 1.0
@@ -200,7 +201,7 @@ class Attempt:
 
     def _await_end_of(self, name: str, session: int | None) -> None:
         """Wait until the znode changes, or the session. A reconnect renews the watch without waking this thread."""
-        watcher, node = watching(self._client), f"{self._wanted.path}/{name}"
+        watcher, node = per_client(self._client, Watching), f"{self._wanted.path}/{name}"
         is_over, latest = Reply(), Reply()
 
         def watch() -> None:

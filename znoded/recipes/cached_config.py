@@ -20,10 +20,10 @@ from kazoo.protocol.paths import normpath
 
 from znoded.forks import after_fork
 from znoded.recipes import config_file
-from znoded.recipes.connection import Connection, check_client, hosts_of
+from znoded.recipes.connection import Connection, check_client, hosts_of, per_client
 from znoded.recipes.errors import ConfigUnavailable
 from znoded.recipes.subtree import Subtree
-from znoded.recipes.watching import watching
+from znoded.recipes.watching import Watching
 
 T = TypeVar("T")
 Znodes = Mapping[str, bytes]
@@ -206,7 +206,7 @@ class _Follower(Generic[T]):
         self._validate = validate
         self._file = file
         self._on_change = on_change
-        self._watching = watching(client)
+        self._watching = per_client(client, Watching)
         self._subtree = Subtree(client, path, self._watching.happened, self._result)
         self._saved = accepted[0] if accepted else None
         self._is_read = False

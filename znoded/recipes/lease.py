@@ -13,7 +13,6 @@ from znoded.recipes.connection import Connection, per_client
 from znoded.recipes.errors import LeaseLost
 from znoded.recipes.guarded import GuardedTransaction, check_process
 from znoded.recipes.holding import Holding
-from znoded.recipes.keeper import CONFIRMATIONS as CONFIRMATIONS
 from znoded.recipes.keeper import Keeper
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.tenure import Standing, Tenure

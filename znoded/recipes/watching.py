@@ -11,8 +11,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from znoded.recipes.connection import per_client
-
 
 class Watching:
     """Gives events to whoever listens when they come; `happened` is what Kazoo is given as the watch."""
@@ -41,8 +39,3 @@ class Watching:
             listeners = [listener for name in names for listener in self._listeners.get(name, ())]
         for listener in listeners:
             listener(event)
-
-
-def watching(client: Any) -> Watching:
-    """The one of this KazooClient."""
-    return per_client(client, Watching)
