@@ -7,8 +7,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 
 from znoded.status import cluster_survey
-from znoded.status.cluster_survey import ANSWER_BYTES, BUSY, TOO_OLD, ClusterSurvey, Neighbour, Place, Reply
-from znoded.status.survey_messages import MESSAGE_BYTES, Ask, Row, decode, encode_ask, encode_rows
+from znoded.status.cluster_survey import BUSY, TOO_OLD, ClusterSurvey, Neighbour, Place, Reply
+from znoded.status.survey_messages import ANSWER_BYTES, MESSAGE_BYTES, Ask, Row, decode, encode_ask, encode_rows
 
 HOP_S = 1 / 128
 

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from znoded.admin.load import folded
-from znoded.status.cluster_survey import ANSWER_BYTES
 from znoded.status.load import recording, sampler
 from znoded.status.load.recording import Recording
 from znoded.status.load.rows import thinned
 from znoded.status.load.sampler import Sampler
+from znoded.status.survey_messages import ANSWER_BYTES
 
 
 def test_few_items_are_all_taken():

@@ -34,9 +34,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.net.reactor.interface import Reactor
-from znoded.status.survey_messages import ANSWER_BYTES as ANSWER_BYTES
-from znoded.status.survey_messages import QUESTION_BYTES as QUESTION_BYTES
-from znoded.status.survey_messages import Ask, Row, Rows, decode, encode_ask, encode_rows
+from znoded.status.survey_messages import ANSWER_BYTES, QUESTION_BYTES, Ask, Row, Rows, decode, encode_ask, encode_rows
 
 TIMEOUT_MS = 3_000
 #: A process waits this part of the time that it was given, so that its answers arrive when a neighbour's do not.

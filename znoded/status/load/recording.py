@@ -11,8 +11,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from znoded.status.cluster_survey import ANSWER_BYTES
 from znoded.status.load.rows import Counts, Key, add_to, thinned
+from znoded.status.survey_messages import ANSWER_BYTES
 from znoded.tree.acl import Identities, login_texts
 from znoded.tree.paths import parent_of
 
