@@ -1,4 +1,4 @@
-"""Waiting for time to go by, for a turn, and for what commands bring about; and work that goes on whoever asked for it."""
+"""Waiting for time to go by, for a turn, or for what commands bring about; and work that outlives its request."""
 
 from __future__ import annotations
 
