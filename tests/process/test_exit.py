@@ -13,7 +13,7 @@ from tests.support.server_process import ROOT
 PROGRAM = """
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
-from znoded.net import exit
+from znoded.process import exit
 {preparation}
 reactor.callWhenRunning(exit.exit_in_failure, reactor, "the disk is gone")
 reactor.run()
