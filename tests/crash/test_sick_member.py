@@ -58,7 +58,7 @@ def test_follower_whose_disk_hangs_disconnects_its_clients_until_it_is_well(
 
 
 def test_sigterm_ends_a_server_whose_disk_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    short_limits = "from znoded.net import exit; exit.STOP_LIMIT_S = exit.GRACE_S = 1\n"
+    short_limits = "from znoded.process import exit; exit.STOP_LIMIT_S = exit.GRACE_S = 1\n"
     monkeypatch.setattr(server_process, "TWISTD", HANGING_DISK + short_limits + server_process.TWISTD)
     server = server_process.ServerProcess(tmp_path)
     server.start()
