@@ -21,7 +21,7 @@ from znoded.daemon.service import ServerService, process_service
 class Options(FrontEndOptions):
     """The command line of `twistd znoded-proxy`; what is given there wins over the configuration file."""
 
-    longdesc = "Serves ZooKeeper clients and the native API from a copy of a cluster's tree in memory."
+    longdesc = "Serves ZooKeeper clients and the HTTP API from a copy of a cluster's tree in memory."
     optParameters = parameters(PROXY_OPTIONS)
 
     def __init__(self) -> None:

@@ -68,11 +68,11 @@ pods:
   volumes: []
   volumeMounts: []
 
-# The native API, on port 2380.
+# The HTTP API, on port 2380.
 api:
   enabled: false
 
-# TLS between members, to proxies, for clients (port 2281) and for the native API.
+# TLS between members, to proxies, for clients (port 2281) and for the HTTP API.
 tls:
   enabled: false
   # A CA issuer of cert-manager, such as {name: my-ca, kind: ClusterIssuer}. The chart then asks for the certificates.

@@ -26,7 +26,7 @@ TOLERANCE = 1.1
 
 
 class NamedClient(NamedTuple):
-    """One of the native API has neither session nor port."""
+    """One of the HTTP API has neither session nor port."""
 
     process: str
     session_id: int

@@ -1,4 +1,4 @@
-"""The native API: sessions, transactions, locks, elections and watches over HTTP/JSON.
+"""The HTTP API: sessions, transactions, locks, elections and watches, in JSON.
 
 docs/reference/http-api.md describes it.
 """

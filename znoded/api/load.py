@@ -1,4 +1,4 @@
-"""The requests of the native API, for `znoded top` and the metrics by namespace."""
+"""The requests of the HTTP API, for `znoded top` and the metrics by namespace."""
 
 from __future__ import annotations
 

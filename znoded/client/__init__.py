@@ -1,4 +1,4 @@
-"""A typed client of the native API, for asyncio and for Twisted.
+"""A typed client of the HTTP API, for asyncio and for Twisted.
 
 The client itself is plain `async` code over an `Io`, which is all that it asks of the program it runs in: connections,
 sleep, a clock, tasks. `asyncio_io.asyncio_client` and `twisted_io.twisted_client` make one for either.

@@ -24,7 +24,7 @@ _COMMON = (
         is_repeatable=True,
     ),
     ServerOption("admin", "ADDRESS", "Where the web page, health, metrics and commands are served; '' for nowhere."),
-    ServerOption("api", "ADDRESS", "Where the native API is served over HTTP."),
+    ServerOption("api", "ADDRESS", "Where the HTTP API is served."),
     ServerOption("log-format", "FORMAT", "Format of log lines: text or json. [default: text]"),
     ServerOption("workers", "N", "Number of further processes that share the client ports. [default: 0]"),
 )

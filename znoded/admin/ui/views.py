@@ -44,7 +44,7 @@ def tree_view(view: Callable[[Views, Call], Awaitable[Answer]]) -> Callable[[Vie
 
 
 def page_error(error: RouteError) -> RouteError:
-    """In the page's routes, `error` is an object as in the native API."""
+    """In the page's routes, `error` is an object as in the HTTP API."""
     match error.code:
         case "no_node" | "no_auth" if "key" in error.body:
             nested = named(error)

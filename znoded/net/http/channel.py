@@ -1,6 +1,6 @@
 """HTTP connections with limits: on the size of a body, the time for a request, and answers that are not read.
 
-The native API and the admin listener build on these classes. Twisted itself limits the headers of a request to 16 KiB
+The HTTP API and the admin listener build on these classes. Twisted itself limits the headers of a request to 16 KiB
 and 500 lines.
 
 A request's target is parsed once, so that access rules and handlers cannot read it differently.

@@ -71,7 +71,7 @@ class Load:
         return answer
 
     def api_weight(self) -> int:
-        """Pass one call of the native API: its weight, or 0 if it is not sampled."""
+        """Pass one call of the HTTP API: its weight, or 0 if it is not sampled."""
         if (now_s := self._clock()) >= self.period_ends_s:
             self.end_period(now_s)
         return self.requests.take() if self.requests.is_due() else 0

@@ -4,7 +4,7 @@ import { badge, h, note } from "./dom.js";
 
 const KINDS = { created: ["created", "good"], deleted: ["deleted", "bad"], data_changed: ["changed", "accent"] };
 const CAUSES = {
-  client: "a client", api: "a client of the native API", close: "the close of a session", expiry: "the expiry of a session",
+  client: "a client", api: "a client of the HTTP API", close: "the close of a session", expiry: "the expiry of a session",
   ttl: "the end of a TTL", container: "the removal of an empty container", lock_delay: "the end of a lock-delay",
   zookeeper: "a client of ZooKeeper", server: "the cluster",
 };
