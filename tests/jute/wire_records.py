@@ -79,7 +79,7 @@ class GetAllChildrenNumberReply(Record):
     total_number: Int
 
 
-_READS: Mapping[int, type[Record]] = {
+MULTI_READ_OPS: Mapping[int, type[Record]] = {
     Op.GET_DATA: PathWatchRequest,
     Op.GET_CHILDREN: PathWatchRequest,
 }
@@ -94,7 +94,7 @@ _READ_RESULTS: Mapping[int, type[Record]] = {
 class MultiReadRequest(Record):
     """multiRead: getData and getChildren only, anything else is a JuteError. Their watch flags mean nothing."""
 
-    ops: Annotated[MultiItems, Codec(reader_of_items(_READS), encode_requests, MULTI_HEADER.size)]
+    ops: Annotated[MultiItems, Codec(reader_of_items(MULTI_READ_OPS), encode_requests, MULTI_HEADER.size)]
 
 
 @record

@@ -12,7 +12,7 @@ from functools import cache, partial
 
 import pytest
 
-from tests.jute.wire_records import MultiReadRequest
+from tests.jute.wire_records import MULTI_READ_OPS, MultiReadRequest
 from tests.tree.moves import step
 from tests.tree.reading import exists, get_children, get_children2, get_data
 from tests.tree.tenants import text
@@ -377,7 +377,7 @@ def single_reads(scene, count):
 
 def listings(scene, count):
     tree, identities = scene.tree, scene.user.identities
-    operations = tuple((op, PathWatchRequest(scene.here, False)) for op in multi._READS) * count
+    operations = tuple((op, PathWatchRequest(scene.here, False)) for op in MULTI_READ_OPS) * count
     request = MultiReadRequest(operations).encode()
     scene.answered(Op.MULTI_READ, reads.multi_read(tree, request, identities, 1 << 25), request)
     for op, read in ((Op.GET_CHILDREN, get_children), (Op.GET_CHILDREN2, get_children2)) * count:
