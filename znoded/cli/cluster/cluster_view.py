@@ -194,12 +194,7 @@ def complete(view: ClusterView, connection: Connection, admin: AdminClient) -> N
 
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
     """Those of the whole cluster; at a proxy, those below it. Raises ClickException."""
-    try:
-        listed = admin.json("GET", "/proxies")["proxies"]
-    except AdminError as error:
-        if error.status != HTTPStatus.NOT_FOUND:
-            raise
-        return []  # an older release
+    response = admin.json_if_found("GET", "/proxies")  # an older release has none
     return [
         ProxyView(
             each["name"],
@@ -210,18 +205,13 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
             each["version"],
             each.get("warning", ""),
         )
-        for each in listed
+        for each in (response["proxies"] if response else ())
     ]
 
 
 def cells_of(admin: AdminClient) -> list[CellView]:
     """Those of a proxy that has several, unless the URL is that of one cell. Raises ClickException."""
-    try:
-        listed = admin.json("GET", "/cells")["cells"]
-    except AdminError as error:
-        if error.status != HTTPStatus.NOT_FOUND:
-            raise
-        return []
+    response = admin.json_if_found("GET", "/cells")
     return [
         CellView(
             each["name"],
@@ -231,7 +221,7 @@ def cells_of(admin: AdminClient) -> list[CellView]:
             each["znodes"],
             each["fault"] or None,
         )
-        for each in listed
+        for each in (response["cells"] if response else ())
     ]
 
 
@@ -241,12 +231,12 @@ def _upstream(proxy: dict[str, Any]) -> str:
 
 def membership_of(admin: AdminClient) -> ClusterView:
     try:
-        answer = admin.json("GET", "/members")
+        answer = admin.json_if_found("GET", "/members")
     except AdminError as error:
         if error.status == HTTPStatus.MISDIRECTED_REQUEST:
             return ClusterView([_proxy(admin)])
-        if error.status != HTTPStatus.NOT_FOUND:
-            raise
+        raise
+    if answer is None:
         return ClusterView([_single(admin)])
     members = [
         MemberView(

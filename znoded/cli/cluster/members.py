@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from http import HTTPStatus
 from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client, admin_flags, admin_options
+from znoded.cli.connection.admin_client import AdminClient, admin_client, admin_flags, admin_options
 
 TIMEOUT_S = 5.0
 #: Longer than a member waits for its leader.
@@ -85,12 +84,9 @@ def _change(admin: AdminClient, change: Mapping[str, object], next_step: str) ->
 
 
 def _ask(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
-    try:
-        return admin.json(method, "/members", body, timeout_s)
-    except AdminError as error:
-        if error.status == HTTPStatus.NOT_FOUND:
-            raise click.ClickException(f"{admin.url}/members answers {error.status}: {NO_PAGE}") from error
-        raise
+    if (answer := admin.json_if_found(method, "/members", body, timeout_s)) is None:
+        raise click.ClickException(f"{admin.url}/members answers 404: {NO_PAGE}")
+    return answer
 
 
 def _has_leader(answer: Mapping[str, Any]) -> bool:

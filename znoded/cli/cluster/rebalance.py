@@ -6,7 +6,6 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Collection
-from http import HTTPStatus
 from typing import Any
 
 import click
@@ -116,13 +115,10 @@ class _Run:
         self.members = self._count()
 
     def _count(self) -> Members:
-        try:
-            rows = self._admin.json("POST", self._count_path, timeout_s=STEP_TIMEOUT_S)["members"]
-        except AdminError as error:
-            if error.status == HTTPStatus.NOT_FOUND:
-                raise AdminError(f"{self._admin.url} cannot rebalance: it needs znoded 0.5 or later") from error
-            raise
-        members = {row["member"]: row for row in rows}
+        response = self._admin.json_if_found("POST", self._count_path, timeout_s=STEP_TIMEOUT_S)
+        if response is None:
+            raise AdminError(f"{self._admin.url} cannot rebalance: it needs znoded 0.5 or later")
+        members = {row["member"]: row for row in response["members"]}
         if unknown := self._only - members.keys():
             raise AdminError(f"there is no member {min(unknown)}")
         return {number: row for number, row in members.items() if number in self._only or not self._only}

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlencode
 
@@ -58,14 +57,9 @@ class _Source:
 
     def ask(self) -> None:
         timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
-        try:
-            report = self.admin.json("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
-        except AdminError as error:
-            if error.status == HTTPStatus.NOT_FOUND:
-                raise AdminError(
-                    f"{self.admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4"
-                ) from None
-            raise
+        report = self.admin.json_if_found("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
+        if report is None:
+            raise AdminError(f"{self.admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4")
         for named in (report, *report["paths"]):
             named["path"] = named["path"].removeprefix(self.chroot) or "/"
         self.report = report

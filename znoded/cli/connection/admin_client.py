@@ -180,6 +180,15 @@ class AdminClient:
             except (OSError, ValueError, http.client.HTTPException) as error:
                 raise self._no_answer(path, error) from error
 
+    def json_if_found(self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S) -> Any:
+        """As `json`, but None for the status 404, as from a release or a kind of server that lacks the route."""
+        try:
+            return self.json(method, path, body, timeout_s)
+        except AdminError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return None
+
     def _no_answer(self, path: str, error: Exception) -> AdminError:
         route = path.partition("?")[0]
         why = getattr(error, "strerror", None) or error

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
 from znoded.addresses import Address
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_client
+from znoded.cli.connection.admin_client import AdminClient, admin_client
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import session_text
@@ -32,13 +31,8 @@ def environment_of(connection: Connection, client: Any) -> dict[str, str]:
 
 def has_session(admin: AdminClient, client: Any, timeout_s: float) -> bool:
     """Whether the admin listener is of the client's cluster. Raises AdminError."""
-    try:
-        admin.json("GET", f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}", timeout_s=timeout_s)
-    except AdminError as error:
-        if error.status != HTTPStatus.NOT_FOUND:
-            raise
-        return False
-    return True
+    session = session_text((client.client_id or [0])[0]) or 0
+    return admin.json_if_found("GET", f"/sessions?id={session}", timeout_s=timeout_s) is not None
 
 
 def reached(url: str, client: Any) -> str:

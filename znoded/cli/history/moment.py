@@ -6,12 +6,11 @@ import re
 import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from http import HTTPStatus
 from typing import Any, Literal, NamedTuple
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.output import time_text
 from znoded.units import duration_ms
 
@@ -132,12 +131,9 @@ def revision_of(admin: AdminClient, moment: Moment) -> int:
     """The revision of the tree at that moment. Raises ClickException, which says how far the history reaches."""
     if moment.kind == "revision":
         return moment.number
-    try:
-        answer = admin.json("GET", f"/znode/revision?{moment.kind}={moment.number}")
-    except AdminError as error:
-        if error.status == HTTPStatus.NOT_FOUND:
-            raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5") from error
-        raise
+    answer = admin.json_if_found("GET", f"/znode/revision?{moment.kind}={moment.number}")
+    if answer is None:
+        raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5")
     if answer["revision"] is None:
         asked = time_text(answer["time_ms"])
         if answer["time_ms"] > answer["now_ms"]:

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from http import HTTPStatus
 
 import click
 from kazoo.handlers.threading import KazooTimeoutError
@@ -256,14 +255,10 @@ class _Counters:
         """The counters of deleted znodes, and the revision since which they are known."""
         connection, found, oldest = self._connection, dict[str, int](), 0
         for part in _parts([server_path(connection, path) for path in paths]):
-            try:
-                body = {"paths": part, "after": after}
-                ask = partial(self._history.json, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
-                answer = when_available(connection, ask)
-            except AdminError as error:
-                if error.status == HTTPStatus.NOT_FOUND:
-                    return {}, None
-                raise
+            body = {"paths": part, "after": after}
+            ask = partial(self._history.json_if_found, "POST", COUNTERS_ROUTE, body, connection.timeout_s)
+            if (answer := when_available(connection, ask)) is None:
+                return {}, None
             oldest = answer["oldest_revision"]
             if after and oldest > after:
                 raise click.ClickException(f"the history was compacted meanwhile: {history_reach(self._history)}")
