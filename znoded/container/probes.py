@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from znoded.container import ContainerError
 from znoded.volume import CATCHING_UP_FILE
-from znoded.word_client import ask_word
+from znoded.word_client import ask_word, mode_in
 
 TIMEOUT_S = 4
 _RECORD = "listeners.json"
@@ -86,15 +86,15 @@ def status() -> int:
     """`zkServer.sh status`: prints the mode, and gives 1 unless the server serves. Raises ContainerError."""
     at = _recorded()
     if not at.is_tls:
-        mode = re.search(r"^Mode: (.+)$", _ask(at.client_host, at.client_port, b"srvr"), re.MULTILINE)
+        mode = mode_in(_ask(at.client_host, at.client_port, b"srvr"))
     elif at.admin_port:
         answer = _ask(at.admin_host, at.admin_port, b"GET /commands/srvr HTTP/1.0\r\nHost: localhost\r\n\r\n")
-        mode = re.search(r'"server_state": ?"([\w-]+)"', answer)
+        mode = found[1] if (found := re.search(r'"server_state": ?"([\w-]+)"', answer)) else ""
     else:
         raise ContainerError("zkServer.sh status needs a client port or an admin port without TLS")
     if not mode:
         raise ContainerError("the server runs but does not serve clients")
-    print(f"Mode: {mode[1]}")
+    print(f"Mode: {mode}")
     return 0
 
 

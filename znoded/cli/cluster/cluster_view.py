@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import wraps
 from http import HTTPStatus
 from typing import Any
@@ -22,9 +22,8 @@ from znoded.cli.connection.admin_client import (
 )
 from znoded.cli.connection.diagnosis import diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED
-from znoded.cli.connection.zk_client import Command, Connection, connection_options
+from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Command, Connection, connection_options
 
-WORD_TIMEOUT_S = 3.0
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
 _SRVR_KEYS = {
     "Mode": "server_state",
@@ -129,21 +128,16 @@ class ClusterView:
         return None if voters is None or synced is None else max(synced - voters // 2, 0)
 
 
-def _quick(connection: Connection) -> Connection:
-    return replace(connection, timeout_s=min(connection.timeout_s, WORD_TIMEOUT_S))
-
-
 def figures_of(connection: Connection, address: tuple[str, int]) -> dict[str, str]:
     """What a server says by `srvr` and `mntr`, with the keys of `mntr`. Raises OSError."""
-    quick = _quick(connection)
-    lines = dict(re.findall(r"^([\w /]+): (.*)$", quick.word(address, b"srvr"), re.MULTILINE))
+    lines = dict(re.findall(r"^([\w /]+): (.*)$", connection.word(address, b"srvr"), re.MULTILINE))
     figures = {key: lines[line] for line, key in _SRVR_KEYS.items() if line in lines}
     figures |= zip(
         ("min_latency", "avg_latency", "max_latency"),
         re.findall(r"[\d.]+", lines.get("Latency min/avg/max", "")),
         strict=False,
     )
-    return figures | dict(re.findall(r"^zk_(\w+)\t(.*)$", quick.word(address, b"mntr"), re.MULTILINE))
+    return figures | dict(re.findall(r"^zk_(\w+)\t(.*)$", connection.word(address, b"mntr"), re.MULTILINE))
 
 
 def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
@@ -177,7 +171,7 @@ def complete(view: ClusterView, connection: Connection, admin: AdminClient) -> N
     missing = {each.number: each for each in view.members if each.number is not None and not each.figures and each.mode}
     for address in connection.addresses if missing and connection.hosts else ():
         with suppress(OSError):
-            number = re.search(r"^serverId=(\d+)$", _quick(connection).word(address, b"conf"), re.MULTILINE)
+            number = re.search(r"^serverId=(\d+)$", connection.word(address, b"conf"), re.MULTILINE)
             if number and (member := missing.get(int(number[1]))):
                 member.address = address
                 _ask(connection, member)
@@ -292,7 +286,7 @@ def _ask(connection: Connection, member: MemberView) -> None:
         return
     try:
         member.figures = figures_of(connection, member.address)
-        release = re.search(r"^znoded\.version=(.*)$", _quick(connection).word(member.address, b"envi"), re.MULTILINE)
+        release = re.search(r"^znoded\.version=(.*)$", connection.word(member.address, b"envi"), re.MULTILINE)
         member.release = release[1] if release else None
         member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.figures)
     except OSError as error:
@@ -312,7 +306,7 @@ def _is_proxy(connection: Connection, address: tuple[str, int], figures: dict[st
     """`mntr` tells while the proxy serves, `conf` also while it is cut off. Raises OSError."""
     if "proxy_name" in figures or figures.get("server_state") in ("leader", "follower", "standalone"):
         return "proxy_name" in figures
-    return "proxy=true" in _quick(connection).word(address, b"conf").splitlines()
+    return "proxy=true" in connection.word(address, b"conf").splitlines()
 
 
 def _problem_in(figures: dict[str, str]) -> str:

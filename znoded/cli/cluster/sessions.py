@@ -5,13 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 from urllib.parse import urlencode
 
 import click
 
-from znoded.cli.cluster.cluster_view import WORD_TIMEOUT_S, cluster_options, look, required
+from znoded.cli.cluster.cluster_view import cluster_options, look, required
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table
@@ -55,11 +54,10 @@ def _add_addresses(connection: Connection, admin: AdminClient, found: list[Any])
     """Only the member that a client is connected to knows its address, so those members are asked for `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
-    quick = replace(connection, timeout_s=min(connection.timeout_s, WORD_TIMEOUT_S))
     for member in look(connection, admin).members if unknown else ():
         if member.number in numbers and member.address and member.figures:
             with suppress(OSError):
-                for address, session in _CONS_LINE.findall(quick.word(member.address, b"cons")):
+                for address, session in _CONS_LINE.findall(connection.word(member.address, b"cons")):
                     if session in unknown:
                         unknown[session]["address"] = address
 

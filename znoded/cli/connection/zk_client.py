@@ -41,6 +41,7 @@ Command = Callable[..., int | None]
 DEFAULT_HOSTS = "127.0.0.1:2181"
 TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 3.0
+WORD_TIMEOUT_S = 3.0
 #: Connecting is given up early after so many refusals per host.
 REFUSALS_PER_HOST = 4
 #: Requests in flight at once.
@@ -320,7 +321,7 @@ class Connection:
 
     def word(self, address: tuple[str, int], word: bytes) -> str:
         """A server's answer to a four-letter word. Raises OSError."""
-        return ask_word(address, word, self.timeout_s, self.tls_context)
+        return ask_word(address, word, min(self.timeout_s, WORD_TIMEOUT_S), self.tls_context)
 
 
 def _close(client: Any) -> None:
