@@ -12,7 +12,7 @@ import pwd
 import socket
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -44,11 +44,6 @@ class Sign:
     member: Member
     peer_answers: bool
     mode: str
-
-    @property
-    def leads(self) -> bool:
-        """It leads a cell: it has had a majority just now."""
-        return self.mode == "leader"
 
     @property
     def text(self) -> str:
@@ -84,8 +79,6 @@ def _mode(address: str) -> str:
 
 MS_PER_S = 1000
 
-LookFor = Callable[[Member], Sign | None]
-
 
 class RecoveryRefused(Exception):
     """Nothing was done; the message says why."""
@@ -105,25 +98,25 @@ def recover(path: str, give_up: str | None) -> int:
         _check_owner(path)
         with closing(QuorumLossRecovery(path, tree)) as survivor:
             if give_up is None:
-                print("\n".join(_shown(survivor, tree, time.time(), look_for)))
+                print("\n".join(_shown(survivor, tree)))
             else:
-                print("\n".join(_done(_new_cell(survivor, give_up, look_for))))
+                print("\n".join(_done(_new_cell(survivor, give_up))))
     except (RecoveryRefused, StorageError, OSError) as error:
         print(error, file=sys.stderr)
         return 1
     return 0
 
 
-def _new_cell(survivor: QuorumLossRecovery, give_up: str, look: LookFor) -> Renewal:
+def _new_cell(survivor: QuorumLossRecovery, give_up: str) -> Renewal:
     """Raises RecoveryRefused, StorageError or OSError."""
     if not survivor.unfinished:
-        _check(survivor, give_up, look)
+        _check(survivor, give_up)
     now = datetime.now(UTC)
     by = By(now.isoformat(timespec="seconds"), socket.gethostname(), _user(), __version__)
     return survivor.begin_new_cell(by)
 
 
-def _check(survivor: QuorumLossRecovery, give_up: str, look: LookFor) -> None:
+def _check(survivor: QuorumLossRecovery, give_up: str) -> None:
     """Raise RecoveryRefused unless it needs others, exactly all of them are given up, and none of them answers."""
     if not survivor.needs_others:
         raise RecoveryRefused(f"member {survivor.meta.member} is the only voter and needs no recovery; start it")
@@ -131,20 +124,19 @@ def _check(survivor: QuorumLossRecovery, give_up: str, look: LookFor) -> None:
     numbers = ",".join(str(member.number) for member in others)
     if sorted(give_up.replace(" ", "").split(",")) != sorted(numbers.split(",")):
         raise RecoveryRefused(f"--give-up must list exactly the other members: {numbers}, not {give_up}")
-    signs = _signs(others, look)
-    if signs:
+    if signs := _signs(others):
         raise RecoveryRefused("\n".join(_still_there(signs)))
 
 
-def _signs(others: list[Member], look: LookFor) -> list[Sign]:
-    return [sign for member in others if (sign := look(member)) is not None]
+def _signs(others: list[Member]) -> list[Sign]:
+    return [sign for member in others if (sign := look_for(member)) is not None]
 
 
 def _still_there(signs: list[Sign]) -> Iterator[str]:
     """What was found of the others, and what that means."""
     yield "Some other members are still running:"
     yield from (f"  {sign.text}" for sign in signs)
-    leaders = [str(sign.member.number) for sign in signs if sign.leads]
+    leaders = [str(sign.member.number) for sign in signs if sign.mode == "leader"]
     if leaders:
         yield (
             f"Member {' and '.join(leaders)} is the leader: the cluster has a quorum and needs no recovery. Start this"
@@ -155,13 +147,13 @@ def _still_there(signs: list[Sign]) -> Iterator[str]:
     yield "znoded members. Otherwise, first stop the running members permanently."
 
 
-def _shown(survivor: QuorumLossRecovery, tree: OfflineTree, now_s: float, look: LookFor) -> Iterator[str]:
+def _shown(survivor: QuorumLossRecovery, tree: OfflineTree) -> Iterator[str]:
     meta, state = survivor.meta, survivor.hard_state
     yield f"{survivor.directory.path}: member {meta.member}, raft id {meta.raft_id}, of cluster {meta.cell}"
     yield f"term           {state.term}"
     yield f"last entry     index {survivor.last_index} of term {survivor.last_term}"
     yield f"committed      up to index {state.commit}, as known to this member"
-    yield f"last command   {_age(survivor.last_command, now_s)}"
+    yield f"last command   {_age(survivor.last_command)}"
     yield f"resulting tree {len(tree.tree.nodes)} znodes, {len(tree.tree.sessions)} sessions, and these members:"
     for member in sorted(survivor.membership.members.values(), key=lambda member: member.number):
         yield f"  {member.line}"
@@ -173,7 +165,7 @@ def _shown(survivor: QuorumLossRecovery, tree: OfflineTree, now_s: float, look: 
         yield "An earlier recovery was interrupted: run this command again with the same --give-up."
         return
     others = _others(survivor)
-    if signs := _signs(others, look):
+    if signs := _signs(others):
         yield from _still_there(signs)
         return
     yield "No other member is reachable from here."
@@ -201,12 +193,12 @@ def _others(survivor: QuorumLossRecovery) -> list[Member]:
     return sorted(survivor.others.values(), key=lambda member: member.number)
 
 
-def _age(command: bytes, now_s: float) -> str:
+def _age(command: bytes) -> str:
     """When the command was proposed."""
     if len(command) < HEAD_BYTES:
         return "not in the log any more"
     time_s = HEAD.unpack_from(command)[0] / MS_PER_S
-    hours, seconds = divmod(max(0, round(now_s - time_s)), 3600)
+    hours, seconds = divmod(max(0, round(time.time() - time_s)), 3600)
     age = f"{hours} h {seconds // 60} min {seconds % 60} s"
     return f"{datetime.fromtimestamp(time_s, UTC).isoformat(sep=' ', timespec='seconds')}, {age} ago"
 
