@@ -5,13 +5,15 @@ from __future__ import annotations
 import fcntl
 import os
 import tempfile
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import NamedTuple
 
 import click
 
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
+from znoded.cli.output import printable
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
@@ -137,6 +139,17 @@ class Unpacked(NamedTuple):
     tree: Tree
 
 
+@contextmanager
+def reading_errors(place: str, verb: str, ending: str = "") -> Iterator[None]:
+    """Turns the errors of reading a backup or a data directory into one line, a ClickException."""
+    try:
+        yield
+    except ArchiveDamaged as error:
+        raise click.ClickException(printable(f"{place} {error}{ending}")) from error
+    except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
+        raise click.ClickException(printable(f"cannot {verb} {place}: {error}{ending}")) from error
+
+
 def read_backup(source: BackupSource, verb: str) -> Unpacked:
     """Raises ArchiveDamaged, BackupError, StorageError, UpgradeNeeded or OSError."""
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-verify-") as scratch:
@@ -147,14 +160,10 @@ def read_backup(source: BackupSource, verb: str) -> Unpacked:
 
 def verify_backup(source: BackupSource) -> None:
     """Print what is in the backup. Raises ClickException unless a member could start from it."""
-    try:
+    with reading_errors(source.place, "verify"):
         if is_data_directory(source.place):
             raise BackupError("it is a directory without scheduled backups; try a data directory with `znoded restore`")
         place, created, tree = read_backup(source, "verify")
-    except ArchiveDamaged as error:
-        raise click.ClickException(f"{source.place} {error}") from error
-    except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
-        raise click.ClickException(f"cannot verify {source.place}: {error}") from error
     click.echo(
         f"{place} can be restored: {len(tree.nodes)} znodes and {counted(len(tree.sessions), 'session')} "
         f"at zxid {tree.zxid:#x}, taken {created}"

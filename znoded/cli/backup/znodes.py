@@ -5,24 +5,19 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Iterable, Iterator
 
-import click
 from kazoo.security import ACL, Id
 
 from znoded.backup.store import BackupError
-from znoded.cli.backup.restore import read_backup, seed_from_directory
+from znoded.cli.backup.restore import read_backup, reading_errors, seed_from_directory
 from znoded.cli.backup.source import BackupSource, is_data_directory
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.znodes.tree_reader import Znode, server_path
-from znoded.feature_level import UpgradeNeeded
 from znoded.jute.primitives import Reader
 from znoded.member.offline_tree import read_stopped
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
-from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 
 
 class BackupTree:
@@ -30,19 +25,13 @@ class BackupTree:
 
     def __init__(self, connection: Connection, source: BackupSource) -> None:
         self.connection = connection
-        try:
+        with reading_errors(source.place, "read", "; nothing was changed"):
             if is_data_directory(source.place):
                 self.place, created, self._tree = source.place, "", _read_data_directory(source.place)
             else:
                 self.place, created, self._tree = read_backup(source, "reading the backup")
             if self._tree.migration is not None and not self._tree.migration.has_whole_tree:
                 raise BackupError("it was taken before the whole tree had come from ZooKeeper")
-        except ArchiveDamaged as error:
-            raise click.ClickException(printable(f"{source.place} {error}; nothing was changed")) from error
-        except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
-            raise click.ClickException(
-                printable(f"cannot read {source.place}: {error}; nothing was changed")
-            ) from error
         self.revision = self._tree.zxid
         self.name = f"the backup of {created}" if created else f"the backup in {self.place}"
 

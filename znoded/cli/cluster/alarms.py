@@ -6,17 +6,13 @@ from typing import Any, cast
 
 import click
 
-from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, time_text
-from znoded.feature_level import UpgradeNeeded
 from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
 from znoded.units import counted
-from znoded.zab_raft.errors import StorageError
-from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
 
 
 @click.group()
@@ -79,13 +75,9 @@ def compare(first: str, second: str, identity: str | None, s3_endpoint: str | No
 
 
 def _read(source: BackupSource) -> State:
-    from znoded.cli.backup.restore import read_backup  # these load the storage, which Windows cannot
+    from znoded.cli.backup.restore import read_backup, reading_errors  # these load the storage, which Windows cannot
     from znoded.member.offline_tree import read_stopped
 
-    try:
+    with reading_errors(source.place, "read"):
         tree = read_stopped(source.place) if is_data_directory(source.place) else read_backup(source, "read").tree
-    except ArchiveDamaged as error:
-        raise click.ClickException(f"{source.place} {error}") from error
-    except (BackupError, StorageError, UpgradeNeeded, OSError) as error:
-        raise click.ClickException(f"cannot read {source.place}: {error}") from error
     return State(tree.zxid, cast(Any, take_everything(tree)))  # which holds no deletion
