@@ -11,10 +11,11 @@ import os
 import shutil
 import sys
 import textwrap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import NamedTuple
+from functools import reduce
+from typing import Any, NamedTuple
 
 import click
 
@@ -23,6 +24,11 @@ PREVIEW_CHARACTERS = 60
 COLUMN_WIDTH_MOST = 72
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+
+
+def stacked(*options: Callable[[Any], Any]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """One decorator for several of click's, as if they were written above a command in this order."""
+    return lambda command: reduce(lambda decorated, option: option(decorated), reversed(options), command)
 
 
 class Coloured(NamedTuple):

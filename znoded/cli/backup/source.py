@@ -8,16 +8,16 @@ import sys
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import click
 
 from znoded.backup.extras import S3, extra_needed, open_store
 from znoded.backup.store import BackupError, Source, Store, backups_among
+from znoded.cli.output import stacked
 from znoded.cli.progress import byte_progress
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 #: How many older backups are read in search of a good one.
 MAX_OLDER_BACKUPS = 5
 _AGE_MAGIC = b"age-encryption.org/"
@@ -31,11 +31,11 @@ class BackupSource(NamedTuple):
     s3_endpoint: str | None
 
 
-def source_options(command: Command) -> Command:
-    """Give a command the parameters `identity` and `s3_endpoint`."""
-    identity = click.option("--identity", "-i", metavar="KEY_FILE", help="The age key of an encrypted backup.")
-    endpoint = click.option("--s3-endpoint", metavar="URL", help="The S3-compatible server. [default: Amazon's]")
-    return identity(endpoint(command))
+#: The parameters `identity` and `s3_endpoint`.
+source_options = stacked(
+    click.option("--identity", "-i", metavar="KEY_FILE", help="The age key of an encrypted backup."),
+    click.option("--s3-endpoint", metavar="URL", help="The S3-compatible server. [default: Amazon's]"),
+)
 
 
 def is_data_directory(place: str) -> bool:

@@ -18,6 +18,7 @@ import click
 from click.core import ParameterSource
 
 from znoded.addresses import Address
+from znoded.cli.output import stacked
 from znoded.login_schemes import DIGEST, SASL
 
 PASSWORD_VARIABLE = "ZNODED_ADMIN_KEY_PASSWORD"
@@ -29,25 +30,11 @@ _OPTIONS = {
 }
 
 
-def admin_tls_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """Give a click command the options. It gets no parameters for them: `admin_context` finds them."""
-    for name, text in _OPTIONS.items():
-        option = click.option(f"--admin-{name}", metavar="FILE", expose_value=False, callback=_keep, help=text)
-        command = option(command)
-    return command
-
-
-def side_tls_options(side: str) -> Callable[[Any], Any]:
-    """The same for one of a command's two listeners, such as `--from-ca`."""
-
-    def decorate(command: Any) -> Any:
-        for name in _OPTIONS:
-            text = f"In place of --admin-{name}."
-            option = click.option(f"--{side}-{name}", metavar="FILE", expose_value=False, callback=_keep, help=text)
-            command = option(command)
-        return command
-
-    return decorate
+def tls_options(side: str = "admin") -> Callable[[Any], Any]:
+    """`--admin-ca` and its like, or `--SIDE-ca` for one of two listeners. `admin_context` finds their values."""
+    option = partial(click.option, metavar="FILE", expose_value=False, callback=_keep)
+    texts = _OPTIONS if side == "admin" else {name: f"In place of --admin-{name}." for name in _OPTIONS}
+    return stacked(*(option(f"--{side}-{name}", help=text) for name, text in reversed(texts.items())))
 
 
 def _keep(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
@@ -204,12 +191,28 @@ class AdminClient:
         return AdminError(f"{self.url}{route} does not answer: {why}; {hint}")
 
 
-#: The variable is a default and no `envvar`, which would win over the `--admin` of a group such as `members`.
-admin_url_option = click.option(
-    "--admin",
-    metavar="URL",
-    default=lambda: os.environ.get(URL_VARIABLE) or DEFAULT_URL,
-    help=f"A member's admin listener.  [env var: {URL_VARIABLE}; default: {DEFAULT_URL}]",
+#: The parameters `admin` and `data_dir`, for a command that has an `--auth` of its own.
+admin_address_flags = stacked(
+    click.option(
+        "--admin",
+        metavar="URL",
+        # No `envvar`, which would win over the `--admin` of a group such as `members`.
+        default=lambda: os.environ.get(URL_VARIABLE) or DEFAULT_URL,
+        help=f"A member's admin listener.  [env var: {URL_VARIABLE}; default: {DEFAULT_URL}]",
+    ),
+    tls_options(),
+    click.option("--data-dir", metavar="DIRECTORY", help="That member's data directory, for its operator token."),
+)
+#: The parameters `admin`, `auth` and `data_dir`.
+admin_flags = stacked(
+    admin_address_flags,
+    click.option(
+        "--auth",
+        metavar="digest:USER:PASSWORD",
+        envvar="ZNODED_AUTH",
+        show_envvar=True,
+        help="Or sasl:USER:PASSWORD, or kerberos. Changes need a superuser.",
+    ),
 )
 
 
@@ -217,26 +220,6 @@ def is_admin_given() -> bool:
     """Whether the user of the running command named an admin listener."""
     source = click.get_current_context().get_parameter_source("admin")
     return source is not ParameterSource.DEFAULT or bool(os.environ.get(URL_VARIABLE))
-
-
-def admin_address_flags(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """Give a click command that has an `--auth` of its own the parameters `admin` and `data_dir`."""
-    token = click.option(
-        "--data-dir", metavar="DIRECTORY", help="That member's data directory, for its operator token."
-    )
-    return admin_url_option(admin_tls_options(token(command)))
-
-
-def admin_flags(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """Give a click command the three options, as its parameters `admin`, `auth` and `data_dir`."""
-    auth = click.option(
-        "--auth",
-        metavar="digest:USER:PASSWORD",
-        envvar="ZNODED_AUTH",
-        show_envvar=True,
-        help="Or sasl:USER:PASSWORD, or kerberos. Changes need a superuser.",
-    )
-    return admin_address_flags(auth(command))
 
 
 def admin_client(admin: str, auth: str | None, data_dir: str | None) -> AdminClient:

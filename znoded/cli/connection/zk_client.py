@@ -27,7 +27,7 @@ from znoded.cli.completion import safe_to_offer
 from znoded.cli.connection.admin_client import operator_token
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes
 from znoded.cli.connection.kazoo_handler import CLOSED, Handler, Problems
-from znoded.cli.output import printable
+from znoded.cli.output import printable, stacked
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.login_schemes import DIGEST, OPERATOR, SASL
@@ -340,7 +340,7 @@ def pipelined(items: Iterable[T], send: Callable[[T], Any]) -> Iterator[tuple[T,
     yield from sent
 
 
-_OPTIONS = (
+_connection_flags = stacked(
     click.option(
         "--hosts",
         metavar="HOST:PORT,...[/CHROOT]",
@@ -396,6 +396,7 @@ _OPTIONS = (
 def connection_options(command: Command) -> Command:
     """Give a click command the options. It gets a `Connection` as its parameter `connection`."""
 
+    @_connection_flags
     @wraps(command)
     def with_connection(**options: Any) -> int | None:
         connection = Connection(
@@ -403,19 +404,19 @@ def connection_options(command: Command) -> Command:
         )
         return command(connection=connection, **options)
 
-    decorated: Command = with_connection
-    for option in reversed(_OPTIONS):
-        decorated = option(decorated)
-    return decorated
+    return with_connection
 
 
-def superuser_options(command: Command) -> Command:
-    """As `connection_options`, and `--data-dir` for the operator token in place of a superuser's login."""
-    text = "The data directory of a member among --hosts: be the superuser by its operator token."
-    token: Command = click.option("--data-dir", "token_dir", metavar="DIRECTORY", help=text)(
-        connection_options(command)
-    )
-    return token
+#: As `connection_options`, and `--data-dir` for the operator token in place of a superuser's login.
+superuser_options = stacked(
+    click.option(
+        "--data-dir",
+        "token_dir",
+        metavar="DIRECTORY",
+        help="The data directory of a member among --hosts: be the superuser by its operator token.",
+    ),
+    connection_options,
+)
 
 
 def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:

@@ -14,6 +14,7 @@ from functools import partial
 import click
 from kazoo.handlers.threading import KazooTimeoutError
 
+from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
 from znoded.cli.connection.admin_discovery import has_session
 from znoded.cli.connection.repeats import when_available
@@ -58,8 +59,7 @@ ALLOW_REUSE = "--allow-sequence-reuse"
 @path_argument()
 @click.option("--to", type=MomentType(), help=f"The point in the history: {FORMS}.")
 @click.option("--from-backup", "backup", metavar="FILE", help="Anything that `znoded restore` takes.")
-@click.option("--identity", "-i", metavar="KEY_FILE", help="The age key of an encrypted backup.")
-@click.option("--s3-endpoint", metavar="URL", help="The S3-compatible server. [default: Amazon's]")
+@source_options
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
@@ -107,7 +107,6 @@ def revert(
     target: TreeReader | None = None
     if backup is not None:
         require_posix("znoded revert --from-backup")
-        from znoded.cli.backup.source import BackupSource
         from znoded.cli.backup.znodes import BackupTree
 
         target = stored = BackupTree(connection, BackupSource(backup, identity, s3_endpoint))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from znoded.cli.output import stacked
 from znoded.config import Config
 from znoded.config.options import MEMBER_OPTIONS, PROXY_OPTIONS, ServerOption
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
@@ -24,14 +25,9 @@ CLUSTER_DIRECTORY = "znoded-cluster"
 MEMBERS_MOST = 9
 
 
-def _with_options(options: Sequence[ServerOption]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    def add(command: Callable[..., Any]) -> Callable[..., Any]:
-        for option in reversed(options):
-            names = [f"--{option.name}", *([f"-{option.letter}"] if option.letter else [])]
-            click.option(*names, metavar=option.metavar, help=option.help, multiple=option.is_repeatable)(command)
-        return command
-
-    return add
+def _flag(option: ServerOption) -> Callable[[Any], Any]:
+    names = [f"--{option.name}", *([f"-{option.letter}"] if option.letter else [])]
+    return click.option(*names, metavar=option.metavar, help=option.help, multiple=option.is_repeatable)
 
 
 def _arguments(given: Mapping[str, Any]) -> list[str]:
@@ -57,7 +53,7 @@ def _single_server(options: Options) -> MultiService:
 
 
 @click.command()
-@_with_options(MEMBER_OPTIONS)
+@stacked(*map(_flag, MEMBER_OPTIONS))
 @click.option(
     "--members",
     metavar="N",
@@ -87,7 +83,7 @@ def serve(members: int | None, **given: Any) -> None:
 
 
 @click.command()
-@_with_options(PROXY_OPTIONS)
+@stacked(*map(_flag, PROXY_OPTIONS))
 def proxy(**given: Any) -> None:
     """Run a proxy, which serves clients from a copy of a cluster's tree in memory.
 

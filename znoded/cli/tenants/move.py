@@ -16,11 +16,10 @@ from znoded.cli.connection.admin_client import (
     AdminClient,
     AdminError,
     admin_options,
-    admin_tls_options,
     authorization_of,
-    side_tls_options,
+    tls_options,
 )
-from znoded.cli.output import failing_on, json_option, print_json, print_line, warn
+from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
@@ -121,7 +120,7 @@ class Report(ExitStack):
 
 
 def _side_options(side: str, role: str) -> Callable[[Any], Any]:
-    options = (
+    return stacked(
         click.option(f"--{side}", f"{side}_url", metavar="URL", help=f"The admin listener of a member of the {role}."),
         click.option(
             f"--{side}-auth",
@@ -131,15 +130,8 @@ def _side_options(side: str, role: str) -> Callable[[Any], Any]:
             help="Its superuser, in place of --auth.",
         ),
         click.option(f"--{side}-data-dir", metavar="DIRECTORY", help="Or its data directory, for the operator token."),
-        side_tls_options(side),
+        tls_options(side),
     )
-
-    def decorate(command: Any) -> Any:
-        for option in reversed(options):
-            command = option(command)
-        return command
-
-    return decorate
 
 
 def _cluster(side: str, options: dict[str, Any], timeout_s: float) -> AdminCluster | None:
@@ -156,7 +148,7 @@ def _cluster(side: str, options: dict[str, Any], timeout_s: float) -> AdminClust
 @_side_options("from", "source")
 @_side_options("to", "target")
 @click.option("--auth", metavar="digest:USER:PASSWORD", help="The superuser of both.  [env var: ZNODED_AUTH]")
-@admin_tls_options
+@tls_options()
 @click.option("--abort", is_flag=True, help="Take an unfinished move back.")
 @click.option("--force", is_flag=True, help="With --abort: the other cluster is gone for good, so do not ask it.")
 @click.option(

@@ -16,6 +16,7 @@ from kazoo import exceptions
 from znoded.addresses import Address
 from znoded.cli.connection.admin_client import admin_address_flags, admin_client, is_admin_given
 from znoded.cli.connection.zk_client import (
+    NOTICES_ROOT,
     Command,
     Connection,
     about,
@@ -27,7 +28,7 @@ from znoded.cli.connection.zk_client import (
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.input_files import decode as decode_text
-from znoded.tree.moves.state import NOTICES, Phase
+from znoded.tree.moves.state import Phase
 from znoded.tree.tenants import state
 from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
 from znoded.units import SIZE_FORM, size_bytes
@@ -78,10 +79,10 @@ def _cluster_options(command: Command) -> Command:
 
 def _moves(connection: Connection, client: Any, only: str | None = None) -> dict[str, Fields]:
     """The notices of the tenants that are moving or have moved away."""
-    root, found = NOTICES.decode(), {}
+    found = {}
     with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
-        names = [only] if only else sorted(connection.result(client.get_children_async(root)))
-        for name, request in pipelined(names, lambda name: client.get_async(f"{root}/{name}")):
+        names = [only] if only else sorted(connection.result(client.get_children_async(NOTICES_ROOT)))
+        for name, request in pipelined(names, lambda name: client.get_async(f"{NOTICES_ROOT}/{name}")):
             with suppress(ValueError, TypeError):
                 notice = json.loads(connection.result(request)[0])
                 if is_notice(notice):
