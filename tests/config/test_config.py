@@ -16,9 +16,10 @@ from hypothesis import strategies as st
 
 from tests.config.loading import problems
 from tests.conftest import PEM
-from znoded import config as configuration
 from znoded.config import Config, ConfigError, Limits, load_toml, parse
 from znoded.config.fields import name_in_files
+from znoded.config.schema import CellConfig
+from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import Problem, read_secret
 from znoded.testing.certificates import make_certificates
 
@@ -361,7 +362,7 @@ def test_tls_between_members_needs_all_its_files(pem_files: dict[str, str]) -> N
         "ca": pem_files["client_ca"],
     }
     config = parse({"cell": {"tls": tls}})
-    assert config.cell.tls == configuration.CellTlsConfig(**tls)
+    assert config.cell.tls == CellTlsConfig(**tls)
     assert list(problems({"cell": {"tls": {**tls, "ca": pem_files["private_key"]}}})) == ["cell.tls.ca"]
     del tls["ca"]
     assert list(problems({"cell": {"tls": tls}})) == ["cell.tls.ca"]
@@ -404,7 +405,7 @@ def test_any_table_is_a_configuration_or_a_list_of_problems(table: dict[str, obj
 def test_every_key_is_used_by_some_part_of_the_house() -> None:
     by_design = {
         "client.reads",
-        *(f"cell.{key.name}" for key in dataclasses.fields(configuration.CellConfig)),
+        *(f"cell.{key.name}" for key in dataclasses.fields(CellConfig)),
     }  # what one member does not need yet
     others = [path for path in (ROOT / "znoded").rglob("*.py") if not re.match("config|zoo_cfg", path.name)]
     text = "\n".join(path.read_text() for path in others) + configuration_properties()

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import PEM
-from znoded.config import ConfigError, MemberConfig, TlsConfig, TreeConfig, load_toml, load_zoo_cfg
+from znoded.config import ConfigError, load_toml, load_zoo_cfg
+from znoded.config.schema import MemberConfig, TreeConfig
+from znoded.config.tls_tables import TlsConfig
 
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 

@@ -37,7 +37,8 @@ from znoded.api.items import item_of
 from znoded.api.lines import EVENTS, Form
 from znoded.api.operations import Operations
 from znoded.api.streams import WatchStream
-from znoded.config import Config, HistoryConfig
+from znoded.config import Config
+from znoded.config.schema import HistoryConfig
 from znoded.tree.acl import SUPER
 from znoded.tree.history.history import Change
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import SupportsBytes
 
 from znoded.access.tls import settings_of
-from znoded.config import CellTlsConfig, Config
+from znoded.config import Config
+from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import place_of, read_secret
 from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.reloaded import ReloadedSecret

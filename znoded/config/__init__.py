@@ -6,45 +6,15 @@ docs/reference/configuration.md and docs/reference/limits.md describe every key 
 """
 
 from znoded.config.loading import ConfigError, load_toml, load_zoo_cfg, parse
-from znoded.config.schema import (
-    CELL_COMMAND_BYTES_MOST,
-    HARMLESS_WORDS,
-    AdminConfig,
-    ApiConfig,
-    AuthConfig,
-    CellConfig,
-    ClientConfig,
-    Config,
-    HistoryConfig,
-    Limits,
-    LogConfig,
-    MemberConfig,
-    MetricsConfig,
-    TreeConfig,
-    WordsConfig,
-)
-from znoded.config.tls_tables import CellTlsConfig, TlsConfig
+from znoded.config.schema import HARMLESS_WORDS, AuthConfig, Config, Limits
 from znoded.config.zookeeper_data import data_warnings
 
 __all__ = [
-    "CELL_COMMAND_BYTES_MOST",
     "HARMLESS_WORDS",
-    "AdminConfig",
-    "ApiConfig",
     "AuthConfig",
-    "CellConfig",
-    "CellTlsConfig",
-    "ClientConfig",
     "Config",
     "ConfigError",
-    "HistoryConfig",
     "Limits",
-    "LogConfig",
-    "MemberConfig",
-    "MetricsConfig",
-    "TlsConfig",
-    "TreeConfig",
-    "WordsConfig",
     "data_warnings",
     "load_toml",
     "load_zoo_cfg",

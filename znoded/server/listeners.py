@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
 from znoded.access.tls import settings_of
-from znoded.config import ClientConfig
+from znoded.config.schema import ClientConfig
 from znoded.net.balancers import Balancers
 from znoded.net.listen import Listener, is_plain_socket, listen_all
 from znoded.net.polling import SocketPoller

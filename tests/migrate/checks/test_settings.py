@@ -11,9 +11,10 @@ import pytest
 
 from tests.support.pki import PASSWORD, Pki
 from tests.tree.world import World
-from znoded.config import TlsConfig, load_zoo_cfg, parse, zoo_cfg
 from znoded.config import kerberos as kerberos_config
+from znoded.config import load_zoo_cfg, parse, zoo_cfg
 from znoded.config.old_ensemble import read_ensemble
+from znoded.config.tls_tables import TlsConfig
 from znoded.config.toml_writing import to_toml
 from znoded.config.zoo_cfg.keys import PLAIN
 from znoded.migrate.checks.named import Check, Problem

@@ -14,7 +14,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.tree.world import World, only
 from tests.zab_raft.checkpoints import filled
 from tests.zab_raft.peers.loop import Loop, Member, connect
-from znoded.config import CELL_COMMAND_BYTES_MOST
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST
 from znoded.jute.primitives import JuteError
 from znoded.tree.history.log import TAIL
 from znoded.tree.history.segment import BLOCKS

@@ -17,8 +17,9 @@ from typing import Any, NamedTuple
 
 from znoded.access.peer_credentials import is_unprotected
 from znoded.addresses import is_loopback
-from znoded.config import CELL_COMMAND_BYTES_MOST, Config
+from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST
 from znoded.config.tls_tables import PROTOCOLS
 from znoded.config.values import EVERY_WORD, place_of
 from znoded.config.zoo_cfg import Translation

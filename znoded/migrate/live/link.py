@@ -18,8 +18,8 @@ from functools import partial
 from typing import Protocol
 
 from znoded.access.sasl import DigestMd5Client, SaslFailure
-from znoded.config import CELL_COMMAND_BYTES_MOST
 from znoded.config.old_ensemble import OldEnsemble, OldServer
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, NULL, JuteError, Reader, encode_buffer
