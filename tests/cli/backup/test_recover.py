@@ -190,7 +190,7 @@ def test_a_member_is_found_by_what_it_tells_clients_when_its_peers_cannot_reach_
     with server:
         sign = look_for(Member(2, closed_address(), address))
     assert sign is not None
-    assert sign.leads
+    assert sign.mode == "leader"
     assert not sign.peer_answers
     assert sign.text == f"member 2: at {address} it says that it is a leader"
 
