@@ -21,6 +21,7 @@ from znoded.migrate.files.snapshot import Trailer, read_snapshot
 from znoded.migrate.files.state import ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog, zxid_of
 from znoded.tree.jumps import EPOCH_SHIFT
+from znoded.tree.migration.apply import follows
 
 FOLDER = "version-2"
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
@@ -147,7 +148,7 @@ class ZooKeeperDirectory:
                 logged_zxid = zxid_of(payload)
                 if logged_zxid <= state.zxid:
                     continue
-                if not _follows(state.zxid, logged_zxid):
+                if not follows(logged_zxid, state.zxid):  # failed writes take a zxid too
                     raise MigrationError(
                         f"{log.path} has zxid {logged_zxid:#x} at offset {offset}, but the last one before it is "
                         f"{state.zxid:#x}: a log is missing or cut short; {_OTHER_SERVER}"
@@ -243,11 +244,6 @@ class _ReportingFile(io.FileIO):
         if self._progress:
             self._progress(self._shown_name, self.tell(), self._size_bytes)
         return count
-
-
-def _follows(zxid: int, following: int) -> bool:
-    """Failed writes take a zxid too, so there are gaps at elections only."""
-    return following == zxid + 1 or (following >> EPOCH_SHIFT > zxid >> EPOCH_SHIFT and following & _COUNTER_MASK == 1)
 
 
 def _folder(directory: str) -> Path:

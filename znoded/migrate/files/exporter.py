@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from znoded.atomic_file import atomic_file
+from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.migrate.errors import MigrationError, shown
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.tree.create import CONTAINER
@@ -21,8 +22,6 @@ from znoded.tree.znode import data_bytes_of
 from znoded.volume import contents_of
 from znoded.zab_raft.storage.files import Files
 
-#: ZooKeeper's default `jute.maxbuffer`.
-MAX_BUFFER_BYTES = 0xFFFFF
 #: The top byte of its session ids is what marks a TTL node.
 _TTL_SERVER = 255
 SESSIONS_SHOWN = 50
