@@ -1,6 +1,8 @@
 """What each released feature level has, as literals. Members of those releases run, and their data is on disks."""
 
 import re
+import struct
+import typing
 
 import pytest
 
@@ -13,7 +15,11 @@ from znoded.proxy.feed import wire as feed
 from znoded.tree.commands import Command
 from znoded.tree.options import REPLICATED, TreeOptions
 from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS
+from znoded.zab_raft.core import conf_change, messages
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.peers import bootstrap, handshake, snapshot_wire
 from znoded.zab_raft.peers import wire as peers
+from znoded.zab_raft.peers.identity import Identity
 
 #: Release 0.N has level N. Add a level here when it is released, and never change it afterwards.
 RELEASED = {
@@ -56,6 +62,27 @@ RELEASED = {
         "tables": "meta.history_time meta.voter_memory",
     },
 }
+#: These declare no level in the code. Whoever adds a number must send it only to a member that supports it.
+RELEASED_NUMBERS = {
+    messages.EntryKind: "COMMAND=0 CONFIGURATION=1 TERM_START=2",
+    conf_change.StepKind: "ADD_VOTER=0 ADD_LEARNER=1 REMOVE=2",
+    conf_change.ChangeKind: "SIMPLE=0 ENTER_JOINT=1 LEAVE_JOINT=2",
+    handshake.Purpose: "FRAMES=1 SNAPSHOT=2 ENTER=3 PROXY=4 CONTROL=5",
+    snapshot_wire.Part: "HEADER=1 POSITION=2 CHUNK=3 STORED=4 END=5 DONE=6 REFUSED=7",
+    bootstrap._Kind: "BLANK=1 WELCOME=2 DENIED=3 SEEDED=4 SEEDED_WITH_HISTORY=5 WELCOME_WITH_BINDINGS=6 "
+    "SEEDED_BY_STANDALONE=7 WITH_VOTERS=8",
+}
+#: Raft's messages of a fixed size: the code and layout of each, and its fields after sender, recipient and term.
+RAFT_MESSAGES = {
+    messages.AppendResponse: (2, "Q?QQ?", "index rejected hint_index hint_term blank"),
+    messages.Heartbeat: (3, "QQ", "commit position"),
+    messages.HeartbeatResponse: (4, "Q", "position"),
+    messages.VoteRequest: (5, "??QQQQ", "pre_vote transfer last_index last_term commit_index commit_term"),
+    messages.VoteResponse: (6, "??QQ", "pre_vote granted commit_index commit_term"),
+    messages.TimeoutNow: (8, "", ""),
+    messages.ReadRequest: (9, "Q", "request"),
+    messages.ReadResponse: (10, "QQ?", "request index refused"),
+}
 ADDED = (
     "is new in a released level, and a member of that release would not know it. Give it a level that is not "
     "released: see 'Add a feature level' in CONTRIBUTING.md"
@@ -93,6 +120,49 @@ def test_a_released_level_keeps_its_numbers_and_gains_none(kind):
         found = {name for name, its_level in DECLARED[kind] if its_level == level}
         assert not pinned(kind, level) - found, f"{kind}, level {level}: {pinned(kind, level) - found} {CHANGED}"
         assert not found - pinned(kind, level), f"{kind}, level {level}: {found - pinned(kind, level)} {ADDED}"
+
+
+@pytest.mark.parametrize("kinds", RELEASED_NUMBERS)
+def test_the_numbers_without_a_level_stay_as_released(kinds):
+    assert " ".join(f"{kind.name}={kind:d}" for kind in kinds) == RELEASED_NUMBERS[kinds]
+
+
+def raft_frame(message):
+    """Without its length and its kind."""
+    return peers.encode_frame(peers.FrameKind.RAFT, message)[5:]
+
+
+def test_raft_keeps_its_messages_and_gains_none():
+    released = {*RAFT_MESSAGES, messages.AppendRequest, messages.InstallSnapshot}
+    assert set(typing.get_args(messages.Message)) == released, f"a message {ADDED}"
+    for message_type, (code, layout, names) in RAFT_MESSAGES.items():
+        assert message_type._fields == ("sender", "to", "term", *names.split())
+        values = range(1, len(message_type._fields) + 1)
+        assert raft_frame(message_type(*values)) == struct.pack(">BQQQ" + layout, code, *values)
+
+
+def test_an_append_and_a_snapshot_keep_their_frames():
+    append = messages.AppendRequest(1, 2, 3, 4, 5, (messages.Entry(5, 3, messages.EntryKind.COMMAND, b"x"),), 6)
+    assert raft_frame(append) == struct.pack(">B6QIQBI", 1, 1, 2, 3, 4, 5, 6, 1, 3, 0, 1) + b"x"
+    install = messages.InstallSnapshot(1, 2, 3, messages.Snapshot(4, 5, Configuration.of([1, 2])))
+    assert raft_frame(install) == struct.pack(">B5Q?QI2Q3I", 7, 1, 2, 3, 4, 5, False, 2, 2, 1, 2, 0, 0, 0)
+
+
+def test_the_handshake_keeps_its_frames():
+    cluster, head = b"c" * 16, b"znoded peer\n\0\1"
+    hello = handshake.Hello(handshake.Purpose.FRAMES, Identity(cluster, 1, 2, b"i" * 16), 3, "a:1", b"n" * 32)
+    dialling = handshake.Dialling(hello, b"secret")
+    accepting = handshake.Accepting(Identity(cluster, 3, 4, b"j" * 16), b"secret", b"m" * 32)
+    accepting.greeted(dialling.hello)
+    dialling.replied(accepting.reply)
+    acceptors_proof = bytes.fromhex("0ae5c1412b436ca6a1011e0ec4d4692aa8753463e11a3958e67d9619e3509dd7")
+    diallers_proof = bytes.fromhex("971ab9a15910f0b9d7d7487ffdf94e255277007451c2b47bb4b633eb5e361d98")
+    said = struct.pack(">B16sIQ16sBII3s32s", 1, cluster, 1, 2, b"i" * 16, 1, 3, 3, b"a:1", b"n" * 32)
+    assert dialling.hello == head + said
+    replied = struct.pack(">B16sIQ16s32s", 2, cluster, 3, 4, b"j" * 16, b"m" * 32)
+    assert accepting.reply == head + replied + acceptors_proof
+    assert dialling.proof == head + b"\3" + diallers_proof
+    assert handshake.verdict("no") == head + b"\4no"
 
 
 def test_a_cluster_at_the_last_released_level_stores_only_released_tables():
