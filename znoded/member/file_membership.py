@@ -23,6 +23,7 @@ from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership import server_lines
 from znoded.zab_raft.membership.file_changes import FileReport, Members, decide, describes, differences
 from znoded.zab_raft.membership.file_record import FileRecord, decode_report, encode_report, next_report
+from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
@@ -101,7 +102,7 @@ class FileMembership:
         if self._replica.leads:
             self._decide(self._report)
         else:
-            self._replica.report_file(encode_report(self._report))
+            self._replica.bus.send(FrameKind.CONFIGURED, encode_report(self._report))
 
     # ---- this member's file
 

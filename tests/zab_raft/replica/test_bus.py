@@ -26,7 +26,7 @@ def test_a_message_for_the_leader_reaches_only_the_leader(quick_path):
     cell = Cell(quick_path).start()
     cell.settle()
     for member in cell.running:
-        member.replica.report_file(b"file of %d" % member.number)
+        member.replica.bus.send(FrameKind.CONFIGURED, b"file of %d" % member.number)
     cell.run(0.1)
     assert [member.replica.file_reports() for member in cell.running] == [{2: b"file of 2", 3: b"file of 3"}, {}, {}]
 

@@ -234,7 +234,7 @@ class Replica:
         return self._startup.peers.level_of(raft_id) if self._startup.peers.connected(raft_id) else 0
 
     def file_reports(self) -> dict[int, bytes]:
-        """What the connected members said last with `report_file`, by member number."""
+        """What the connected members sent last in a CONFIGURED frame, by member number."""
         return self._running.members.file_reports() if self._running else {}
 
     # ---- life
@@ -414,10 +414,6 @@ class Replica:
     def tell_members(self, payload: bytes) -> None:
         """Report what tenants used here to all other members."""
         self.bus.send(FrameKind.USAGE, payload)
-
-    def report_file(self, report: bytes) -> None:
-        """Tell the leader which members this member's file lists, unless the leader is too old for that."""
-        self.bus.send(FrameKind.CONFIGURED, report)
 
     def require_level(self, level: int) -> None:
         """Refuse peers that do not support this feature level, without waiting for their word. Raises OSError."""

@@ -41,8 +41,6 @@ from znoded.zab_raft.storage.log_thread import tell_room
 
 #: A member that is busy for longer falls silent, so that the others replace it.
 BUSY_LIMIT_S = 30.0
-
-
 #: How long a member that stops waits for its proposals, and then for another leader.
 STOP_TIMEOUT_S = 2.0
 

@@ -202,11 +202,8 @@ class SnapshotTransfer:
     def _install_failed(self, failure: Failure) -> None:
         self._driver.fail(failure.value or RuntimeError("cannot install the snapshot"))
 
-    def log_restarted(self) -> None:
-        """The log begins after the snapshot, durably: another one may arrive."""
-        self._checkpoints.arrival = None
-
     def installed(self) -> None:
-        """The core goes on from the snapshot: so do the writes that waited."""
+        """The snapshot is durable and the core goes on from it: so do the writes that waited. Another may arrive."""
+        self._checkpoints.arrival = None
         self._events.snapshot_installed(self._store.index)
         self._log.queue.installed()

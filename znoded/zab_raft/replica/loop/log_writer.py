@@ -18,8 +18,6 @@ from znoded.zab_raft.storage.sync_note import SyncNote
 
 #: A log that is never quiet for a tick is noted after so many.
 BUSY_TICKS = 10
-
-
 #: So many times as much is kept for a member that is connected.
 CATCHING_UP_FACTOR = 8
 #: So much, and twice the checkpoint, may be kept for a member that advances. What is written while a snapshot is on

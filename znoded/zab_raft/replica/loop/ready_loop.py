@@ -139,7 +139,6 @@ class ReadyLoop:
 
     def _restarted(self, restart: Restart) -> None:
         """The log begins behind the snapshot: the member goes on from there."""
-        self._snapshots.log_restarted()
         self._stored(restart.ready)
         self._applier.state_replaced()
         self._snapshots.installed()

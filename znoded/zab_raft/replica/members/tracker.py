@@ -179,7 +179,7 @@ class MembershipTracker:
         self._file_reports.pop(raft_id, None)
 
     def file_reports(self) -> dict[int, bytes]:
-        """What the connected members said last with `report_file`, by member number."""
+        """What the connected members sent last in a CONFIGURED frame, by member number."""
         members = self.membership.members
         return {
             members[raft_id].number: report
