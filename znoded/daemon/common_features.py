@@ -75,7 +75,7 @@ def proxy_port(server: Server[Any]) -> Feature:
     return port(lambda: listen_for_proxies(server.front_end.reactor, server.front_end.config, server.feed))
 
 
-def native_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
+def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
     """The feature, and its open connections. The site is made at the start, with the limits that a proxy inherits."""
     site: ApiSite | None = None
 
@@ -83,7 +83,7 @@ def native_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainabl
         nonlocal site
         if not (endpoint := server.front_end.config.api.listen):
             return None
-        site = ApiSite(api_backend(server))
+        site = server.shedding.api = ApiSite(api_backend(server))
         site.start()
         return await site.listen(endpoint)
 
@@ -98,7 +98,6 @@ def native_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainabl
         if site:
             site.abort_connections()
 
-    server.shedding.api = lambda: site
     feature = Feature(
         listener.start, stop, listener.drain, disconnect, metrics=[lambda: site.metrics() if site else ()]
     )

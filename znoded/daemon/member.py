@@ -20,8 +20,8 @@ from znoded.daemon.admin_routes import front_end_handlers, member_router
 from znoded.daemon.common_features import (
     Workers,
     admin_listener,
+    http_api,
     memory_monitor,
-    native_api,
     process_features,
     proxy_port,
     slow_log,
@@ -170,7 +170,7 @@ def member_features(
     assembled = assemble_member(config, reactor, restart=process.restart, hosting=workers.hosting())
     server, member = assembled.server, assembled.server.front_end
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
-    api, api_connections = native_api(server)
+    api, api_connections = http_api(server)
     moves = Moves(reads_of(member), server.moves, replica.propose, lambda: replica.cluster_id)
     memory = memory_monitor(process, [member])
     voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.room_bytes)

@@ -16,8 +16,8 @@ from znoded.daemon.admin_routes import proxy_router
 from znoded.daemon.common_features import (
     Workers,
     admin_listener,
+    http_api,
     memory_monitor,
-    native_api,
     process_features,
     proxy_port,
     slow_log,
@@ -205,7 +205,7 @@ def proxy_features(
     hosting = replace(workers.hosting(), on_listening=partial(process.supervisor.started, "waiting for an upstream"))
     proxy = assemble_proxy(config, reactor, own_keys, hosting=hosting)
     server, front_end = proxy.server, proxy.front_end
-    api, api_connections = native_api(server)
+    api, api_connections = http_api(server)
     first = [
         *process_features(process, memory_monitor(process, [front_end])),
         Feature(may_wait=lambda: True),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from itertools import islice
 from typing import Any, Protocol
 
@@ -46,12 +46,12 @@ class ApiConnections(Protocol):
 
 
 class Shedding:
-    """Answers the two topics. `api()` is None in a process without the HTTP API."""
+    """Answers the two topics. `api` is set when the HTTP API starts, if the process has one."""
 
     def __init__(
         self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey
     ) -> None:
-        self.api: Callable[[], ApiConnections | None] = lambda: None
+        self.api: ApiConnections | None = None
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -78,7 +78,7 @@ class Shedding:
         return [each for each in sessions if each is not None and each.timeout_ms >= least_timeout_ms]
 
     def _count(self, question: Any) -> dict[str, Any]:
-        connections, api = self._connections(), self.api()
+        connections, api = self._connections(), self.api
         sessions = self._movable(connections, question["min_timeout_ms"])
         groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
         offered = [each for group in groups for each in random.sample(group, min(len(group), OFFERED))]
@@ -93,7 +93,7 @@ class Shedding:
         """Of `sessions`, those that are here; and as many of the API as `api` has for this member."""
         if self._fault:
             return {"sessions": [], "api_connections": 0}
-        wanted, api = set(question["sessions"]), self.api()
+        wanted, api = set(question["sessions"]), self.api
         clients = [each for each in self._connections() if each.session_id in wanted and each.is_reading]
         api_count = question["api"].get(str(self._state.number), 0)
         of_api = api.movable() if api and api_count else []

@@ -1,4 +1,4 @@
-"""One port of the native API for all cells: each request goes to the cell of its keys, or else of its session."""
+"""One port of the HTTP API for all cells: each request goes to the cell of its keys, or else of its session."""
 
 from __future__ import annotations
 
