@@ -57,7 +57,8 @@ STANDARD = {"_asdict", "_exit", "_fields", "_make", "_replace", "_value2member_m
 
 
 def private(names):
-    return {name for name in names if name.startswith("_") and not name.startswith("__")}
+    """`_value_` is a documented name of `enum`."""
+    return {name for name in names if name.startswith("_") and not name.startswith("__")} - {"_value_"}
 
 
 @cache
