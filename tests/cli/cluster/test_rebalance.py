@@ -98,7 +98,7 @@ def test_the_excess_of_api_connections_is_closed_once(cluster):
         assert (status, report["api_closed"]) == (0, 4)
         wait_until(lambda: column(rebalance(cluster[0], "--dry-run")[1], "api_before") == [0, 2, 0])
         out = Znoded(admin_port=cluster[0].admin_port).ok("rebalance", "--data-dir", cluster[0].data_dir)
-        assert "closed 0 connections; the members are even\nclosed 1 connection of the native API" in out
+        assert "closed 0 connections; the members are even\nclosed 1 connection of the HTTP API" in out
 
 
 def test_it_needs_an_operator_and_members_that_exist(cluster):

@@ -238,4 +238,4 @@ def _print(report: dict[str, Any], dry_run: bool) -> None:
         print_line(f"closed {closed}; the members are {'even' if report['even'] else 'not even'}")
         if report["api_closed"]:
             closed = counted(report["api_closed"], "connection")
-            print_line(f"closed {closed} of the native API, once; --dry-run shows in a minute whether they are even")
+            print_line(f"closed {closed} of the HTTP API, once; --dry-run shows in a minute whether they are even")
