@@ -148,9 +148,8 @@ class Digests:
         differences = self._status.mismatches + self._listener.diverged_proxies
         if len(node.configuration.voters) == 1 and self._differences_verified != differences:
             self._differences_verified = differences
-            self._checkpoints.checkpointer.verify().addErrback(
-                self._failed
-            )  # ahead of this round's digest, in the same thread
+            # Ahead of this round's digest, in the same thread.
+            self._checkpoints.checkpointer.verify().addErrback(self._failed)
         self._asked = (node.term, node.last_index)
         request = DigestRequest(node.last_index)
         for raft_id in _others(node):
