@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.api.harness import ApiHouse
 from tests.api.streams import MIB, block_after_each_write, watch
 from znoded.api.site import ApiSite
-from znoded.daemon.common_features import native_api
+from znoded.daemon.common_features import http_api
 from znoded.status.prometheus import MetricCollector
 
 
@@ -116,5 +116,5 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
 
 
 def test_an_api_that_is_not_served_has_no_metrics() -> None:
-    feature, _ = native_api(Mock())
+    feature, _ = http_api(Mock())
     assert [metric for source in feature.metrics for metric in source()] == []

@@ -187,7 +187,7 @@ def _of_request(op: int, request: Any, succeeded: bool, created: bytes | None) -
 
 
 def _of_transaction(request: TxnRequest, reply: TxnReply | None, changes: Changes) -> Iterator[Entry]:
-    """A write of the native API, as the ZooKeeper operations that it came to. It may create parents too."""
+    """A write of the HTTP API, as the ZooKeeper operations that it came to. It may create parents too."""
     ops = (request.then if reply is None or reply.holds else request.otherwise) or ()
     if reply is None or reply.failed != NONE_FAILED:
         refused = ops if reply is None else (ops[reply.failed],)

@@ -42,7 +42,7 @@ class ClientConfig:
     reads: str = key(values.choice("linearizable", "serializable"), "linearizable", proxy=OnProxy.INHERITED)
     #: The load balancers whose connections begin with a PROXY header.
     proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
-    #: Over this time a stop closes the connections of ZooKeeper clients and of the native API.
+    #: Over this time a stop closes the connections of ZooKeeper clients and of the HTTP API.
     drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
     #: Further processes that serve the connections of these listeners.
     workers: int = key(values.integer(1, WORKERS_MOST, "", zero="none"), 0)
@@ -115,7 +115,7 @@ class MetricsConfig:
 
 @dataclass(frozen=True, slots=True)
 class ApiConfig:
-    """The HTTP listener for the native API; None: there is none. `hosts` are the names by which clients call it."""
+    """The HTTP listener for the HTTP API; None: there is none. `hosts` are the names by which clients call it."""
 
     listen: str | None = key(values.optional_endpoint, None)
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["znoded.example.org"]'), ())

@@ -1,4 +1,4 @@
-"""Tenants in the native API: rates, the quota of watch streams, and moves."""
+"""Tenants in the HTTP API: rates, the quota of watch streams, and moves."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class Server(Process):
         super().__init__(temporary_directory(), tomli_w.dumps(with_api(settings, self._free_api_port)))
 
     def expire_session(self, client: Any) -> None:
-        """End the session of a KazooClient, of a native API `Session`, or with this id. Its ephemerals are deleted.
+        """End the session of a KazooClient, of an HTTP API `Session`, or with this id. Its ephemerals are deleted.
 
         For a KazooClient it returns when the client has gone through LOST and has a new session.
         """

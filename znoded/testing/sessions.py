@@ -13,7 +13,7 @@ from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
 
 
 def expire_session(client: Any, leader: Callable[[], Process]) -> None:
-    """`client` is a KazooClient, a native API `Session`, or a session id. `leader()` is a server with a quorum."""
+    """`client` is a KazooClient, an HTTP API `Session`, or a session id. `leader()` is a server with a quorum."""
     session_id = session_id_of(client)
     if not _end_session(session_id, leader):
         raise ValueError(f"there is no session {session_id:#x}: it has ended, or is on another server")

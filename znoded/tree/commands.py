@@ -54,7 +54,7 @@ class Command(IntEnum):
     SET_MEMBERSHIP = -22, Level.BASE  # long time_ms, buffer membership, buffer its text
     #: A connection takes a session over, which then takes commands of this attach only: int timeout_ms.
     ATTACH = -23, Level.BASE
-    TXN = -24, Level.BASE  # a write of the native API: a `TxnRequest`
+    TXN = -24, Level.BASE  # a write of the HTTP API: a `TxnRequest`
     RECEIPTS = -33, Level.ONE_ENGINE  # which watch events clients have received: pairs of long session, long zxid
 
     # A live migration. The sequence of these decisions, and of LINK, is the generation that they were made on.

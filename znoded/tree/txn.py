@@ -1,4 +1,4 @@
-"""TXN: compare, then carry out one list of ops or another, as one. What the native API makes of each of its writes.
+"""TXN: compare, then carry out one list of ops or another, as one. What the HTTP API makes of each of its writes.
 
 A command of a member's own session; the session that ephemerals belong to is named in the record.
 """

@@ -1,4 +1,4 @@
-"""The record of TXN, the command behind the native API's writes, and of its reply. No client's request becomes one.
+"""The record of TXN, the command behind the HTTP API's writes, and of its reply. No client's request becomes one.
 
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number

@@ -27,7 +27,7 @@ _HEAD = struct.Struct(">Bq")
 class Cause(IntEnum):
     """The numbers are stored."""
 
-    #: A request over ZooKeeper's protocol, or through the native API.
+    #: A request over ZooKeeper's protocol, or through the HTTP API.
     CLIENT = 1
     API = 2
     #: The end of a session: its client closed it, or it expired.
