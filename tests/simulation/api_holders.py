@@ -53,7 +53,7 @@ class Routes:
         self.backend = backend
         sessions, locks = Operations(backend), LockOperations(backend, Locks(backend))
         self.create, self.keepalive = sessions.session_create, sessions.session_keepalive
-        self.acquire, self.release = locks.lock_acquire, locks.lock_release
+        self.acquire, self.release = partial(locks.lock_acquire, on_wait=lambda: None), locks.lock_release
 
 
 class ApiHolders:
