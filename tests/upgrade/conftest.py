@@ -16,9 +16,11 @@ import pytest
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess, free_port
-from znoded.feature_level import CURRENT
+from znoded.feature_level import CURRENT, first_release
 
-COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0"}
+COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0", "0.5": "ccbf73f46dfc"}
+#: The releases that this version takes to a higher feature level.
+EARLIER = [version for version in COMMITS if version != first_release(CURRENT)]
 INSTALL_TIMEOUT_S = 600
 #: Small, so that the data lies in the checkpoint and in several segments.
 STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"
@@ -36,7 +38,7 @@ class Release(NamedTuple):
     refusal: str
 
 
-@pytest.fixture(scope="session", params=COMMITS)
+@pytest.fixture(scope="session", params=EARLIER)
 def release(request: pytest.FixtureRequest) -> Release:
     """Each earlier release in turn."""
     if request.param == "0.1":
