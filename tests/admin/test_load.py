@@ -1,6 +1,7 @@
 """GET /load on a member in memory: what counts, and who may see it."""
 
 import json
+from random import Random
 from unittest.mock import Mock
 
 import pytest
@@ -18,7 +19,12 @@ SUPER = "super:pw"
 
 
 @pytest.fixture
-def house():
+def house(monkeypatch):
+    """Samples are seeded, and timed by the simulated clock: a report scales down what took longer than its interval."""
+    house = None
+    monkeypatch.setattr("time.monotonic", lambda: house.clock.seconds() if house else 0.0)
+    for module in ("server.state", "admin.load_measurement"):
+        monkeypatch.setattr(f"znoded.{module}.Random", lambda: Random(0))
     house = TenantHouse()
     house.write(create(1, b"/a", b"12345"), create(2, b"/b"))
     house.admin = Admin.of(house)
