@@ -30,15 +30,16 @@ CONSUMERS ?= solr clickhouse spark zuul tooz
 NEWEST := .cache/python-3.14
 # Many tests wait for servers, so there is one worker more than there are processors.
 PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 1)) --dist=worksteal
-PYTEST = $(BIN)/python -m pytest $(PARALLEL)
+PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
 # Tests that only compute, on a simulated clock. They and COVERED run last and under nice: .ci/run waits for that word
 # in the output, and then starts other steps beside them.
 SIMULATED := tests/simulation tests/zab_raft/core
 NICE_PYTEST = nice $(PYTEST) --timeout=3600
+SEARCHING := $(patsubst %,tests/simulation/test_%.py,backpressure features locks planted)
 QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/simulation/test_scenarios.py \
-	-k 'not very_many and not simulated_cell_keeps and not seeds_try'
+	-k 'not very_many and not seeds_keep'
 AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
 	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py
@@ -51,7 +52,7 @@ ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim seeds replay fencing mutants model docs news dist hooks
 
 help: ## list these targets
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -122,7 +123,7 @@ migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kill
 	$(BIN)/python -m pytest -s -m interop tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
 
 crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption, then kill a server under load KILLS=200 times
-	$(PYTEST) -m 'crash or slow' --ignore=tests/simulation
+	$(PYTEST) -m 'crash or slow' $(SIMULATED:%=--ignore=%)
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
 drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
@@ -136,12 +137,15 @@ partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU fault
 	$(BIN)/python -m tests.partitions $(SCENARIOS)
 	$(BIN)/python -m tests.partitions --workers 1 --tls $(SCENARIOS)
 
-sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds
+sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds and those that once failed
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
-	$(BIN)/python -m pytest -m slow tests/simulation
+	$(PYTEST) -m slow $(SIMULATED)
 	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
+
+seeds: $(VENV)/installed-test ## save the seeds that the simulator's searches try first, when those tests have become slow
+	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest --timeout=3600 $(SEARCHING)
 
 replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated logs give the same state in every process, in the last release and, with micromamba, on the newest Python
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)

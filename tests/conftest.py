@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import random
 import signal
 import sys
 import tempfile
@@ -54,6 +55,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     A running reactor would log that failure and go on, so a test that runs in one has its process ended instead.
     """
+    items.sort(key=lambda item: not item.get_closest_marker("first"))
     for item in items:
         options = {}
         if any(item.get_closest_marker(name) for name in LONG_MARKERS):
@@ -64,9 +66,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(**options))
 
 
-def pytest_collection_finish() -> None:
-    """Each simulation collects garbage, and need not look at the modules and the tests."""
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Hide the modules and the tests from the garbage collector, which each simulation runs. They are never freed."""
+    gc.disable()
+    yield
     gc.freeze()
+    gc.enable()
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Seed the `random` module, so that a test's draws do not depend on the run or on the tests before it."""
+    random.seed(item.nodeid)
 
 
 def pytest_runtest_logfinish() -> None:

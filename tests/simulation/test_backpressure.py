@@ -14,6 +14,7 @@ from tests.simulation import backpressure, calls, scenarios, settings
 from tests.simulation.backpressure import LIMIT_BYTES, has_backpressure
 from tests.simulation.connected import IdleHolder
 from tests.simulation.scenarios import Scenario, Script, run_scenario
+from tests.simulation.search import any_seed, unreached
 from tests.simulation.simulation import run
 from tests.zab_raft.core.history import Violation, require
 from znoded.zab_raft.replica import event_log
@@ -184,13 +185,10 @@ def test_the_backlog_check_finds_a_log_without_a_bound(play, monkeypatch, part, 
 
 
 def test_some_seed_starts_a_member_from_a_log_that_is_longer_than_its_memory():
-    assert any(run(seed).reached["start with a long log"] for seed in range(3, 200, 9))
+    assert any_seed("long-log", lambda seed: run(seed).reached["start with a long log"], range(3, 200, 9))
 
 
 def test_some_seed_comes_to_each_situation():
-    missing = {"write held back", "write held back amid other trouble", "entries refused amid other trouble"}
-    for seed in itertools.islice(filter(has_backpressure, itertools.count()), 40):
-        missing -= (+run(seed).reached).keys()
-        if not missing:
-            break
-    assert not missing
+    wanted = {"write held back", "write held back amid other trouble", "entries refused amid other trouble"}
+    seeds = itertools.islice(filter(has_backpressure, itertools.count()), 40)
+    assert not unreached("backpressure", wanted, lambda seed: +run(seed).reached, seeds)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable
 
 import pytest
 
 from tests.simulation.memory import has_little_memory
 from tests.simulation.moves import has_moves
+from tests.simulation.search import unreached
 from tests.simulation.settings import has_own_settings
 from tests.simulation.simulation import run
 from tests.simulation.tenants import has_tenant
@@ -23,24 +23,19 @@ MOVES = {
     "tenant left", "tenant came back", "move aborted", "mover crashed", "write to a frozen tenant",
     "session ended by a move",
 }  # fmt: skip
+#: The situations, and which seeds can reach them.
+FEATURES = {
+    "limits": (LIMITS, lambda seed: has_tenant(seed) and has_own_settings(seed)),
+    "moves": (MOVES, has_moves),
+    "memory": (MEMORY, has_little_memory),
+}
 
 
-@pytest.mark.parametrize(
-    ("situations", "can_reach"),
-    [
-        (LIMITS, lambda seed: has_tenant(seed) and has_own_settings(seed)),
-        (MOVES, has_moves),
-        (MEMORY, has_little_memory),
-    ],
-    ids=["limits", "moves", "memory"],
-)
-def test_some_seed_comes_to_each_situation(situations: set[str], can_reach: Callable[[int], bool]) -> None:
-    missing = set(situations)
-    for seed in itertools.islice(filter(can_reach, itertools.count()), MAX_SEEDS):
-        missing -= (+run(seed).reached).keys()
-        if not missing:
-            break
-    assert not missing
+@pytest.mark.parametrize("feature", FEATURES)
+def test_some_seed_comes_to_each_situation(feature: str) -> None:
+    situations, can_reach = FEATURES[feature]
+    seeds = itertools.islice(filter(can_reach, itertools.count()), MAX_SEEDS)
+    assert not unreached(feature, situations, lambda seed: +run(seed).reached, seeds)
 
 
 def test_a_seed_with_a_move_is_the_same_run_to_the_byte() -> None:

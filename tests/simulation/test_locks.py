@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 from contextlib import nullcontext
 
 import pytest
 
 from tests.fencing.resources import Violation as ResourceViolation
 from tests.simulation import locks
+from tests.simulation.search import any_seed, unreached
 from tests.zab_raft.core.history import Violation
 from znoded.fencing import InProcessGuard
 from znoded.recipes.tenure import Tenure
@@ -20,32 +22,44 @@ SEEDS = int(os.environ.get("ZNODED_LOCK_SEEDS", "12"))
 
 def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -> None:
     reached = locks.run_seeds(0, SEEDS)
-    for seed in range(SEEDS, SEEDS + 100):  # plain locks lose in about one run of twelve
-        if not reached["lost by plain locks"]:
-            reached += locks.run_seeds(seed, 1)
-    assert reached["lost by plain locks"] > 0, "the test would not see what fencing prevents"
-    assert reached["rejected"] > 0
+    # Plain locks lose in about one run of twelve.
+    if rare := {"lost by plain locks", "rejected"} - (+reached).keys():
+        missing = unreached("plain-locks-lose", rare, lambda seed: +locks.run(seed).reached, range(SEEDS, SEEDS + 100))
+        assert not missing, "the test would not see what fencing prevents"
     assert reached["accepted"] > reached["rejected"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", FAILED_SEEDS)
 def test_seeds_that_failed_once(seed: int) -> None:
     locks.run(seed)
 
 
+def is_found(bug: str, pattern: str, seeds: range) -> bool:
+    """Whether some seed ends in a violation that matches. Any other violation is raised."""
+
+    def finds(seed: int) -> bool:
+        try:
+            locks.run(seed)
+        except Violation as violation:
+            if not re.search(pattern, str(violation)):
+                raise
+            return True
+        return False
+
+    return any_seed(bug, finds, seeds)
+
+
 def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(InProcessGuard, "holding", lambda guard, name, token: nullcontext())
-    with pytest.raises(Violation, match=ResourceViolation.__name__):
-        locks.run_seeds(0, SEEDS)
+    assert is_found("guard-lets-everybody-in", ResourceViolation.__name__, range(SEEDS))
 
 
 def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks.Queue, "predecessor", lambda *_: None)
-    with pytest.raises(Violation, match="tokens grow|one lock holder"):
-        locks.run_seeds(0, SEEDS)
+    assert is_found("lock-lets-everybody-in", "tokens grow|one lock holder", range(SEEDS))
 
 
 def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, grace_s: Tenure(heard_s, 1.5 * timeout_s, grace_s))
-    with pytest.raises(Violation, match="one lock holder"):
-        locks.run_seeds(28, 60)  # about one seed in eight shows it, and the first that does ends the run
+    assert is_found("lease-is-trusted-too-long", "one lock holder", range(28, 88))  # about one seed in eight shows it

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from tests.simulation.planted import PLANTED, finds, planted, seeds_for
 from tests.simulation.planted_in_operations import IN_OPERATIONS
+from tests.simulation.search import any_seed
 
 #: Those that nearly every run meets, so that the test takes no time; and two that a few do.
 QUICK = [
@@ -21,11 +24,11 @@ SEEDS_MOST = 40
 @pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(name, seed) for seed in seeds_for(name, SEEDS_MOST))
+        assert any_seed(name, partial(finds, name), seeds_for(name, SEEDS_MOST))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PLANTED.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any(finds(name, seed) for seed in seeds_for(name, 10 * SEEDS_MOST))
+        assert any_seed(name, partial(finds, name), seeds_for(name, 10 * SEEDS_MOST))

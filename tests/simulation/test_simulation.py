@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -16,21 +15,21 @@ from tests.simulation.proxies import has_proxies
 from tests.simulation.simulation import Simulation, run
 from tests.zab_raft.core.history import Violation
 
-SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
-#: Seeds that ever found something, in `make sim` or here; they are run for ever.
+SEEDS = int(os.environ.get("ZNODED_SEEDS", "48"))
+#: So many more are searched for a situation that none of those reaches.
+SPARE_SEEDS = 72
 FAILED_ONCE = [int(line) for line in (Path(__file__).parent / "failed_seeds.txt").read_text().split()]
 BEFORE_PROXIES = 18
 
 
-@pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
-def test_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", FAILED_ONCE)
+def test_seeds_that_failed_once(seed: int) -> None:
     run(seed)
 
 
-def test_the_seeds_try_what_they_are_meant_to_try() -> None:
-    reached: Counter[str] = Counter()
-    for seed in range(SEEDS, 3 * SEEDS):
-        reached += run(seed).reached
+@pytest.mark.first
+def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
     wanted = {
         "kill", "power cut", "stop", "pause", "suspend", "full disk", "failing disk", "checkpoint", "reconfig",
         "attach", "read", "expired", "session ended", "snapshot", "Forward", "Change", "TimeoutNow", "ReadRequest",
@@ -42,7 +41,10 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
         "wipe", "resize by command", "standalone", "given-up member is told", "request queued",
     }  # fmt: skip
-    assert wanted <= reached.keys()
+    for seed in range(SEEDS + SPARE_SEEDS):
+        if seed < SEEDS or wanted:
+            wanted -= (+run(seed).reached).keys()
+    assert not wanted
 
 
 def test_a_hold_lasts_through_restores_recoveries_and_lost_disks() -> None:

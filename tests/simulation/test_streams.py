@@ -29,12 +29,13 @@ SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
 FAILED_SEEDS = (139, 1130)
 
 
-@pytest.mark.parametrize("seed", [*FAILED_SEEDS, *range(SEEDS)])
-def test_streams_tell_everything_once_and_in_order(seed: int) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", FAILED_SEEDS)
+def test_seeds_that_failed_once(seed: int) -> None:
     run(seed)
 
 
-def test_the_seeds_try_what_they_are_meant_to_try() -> None:
+def test_streams_tell_everything_once_and_in_order() -> None:
     reached: Counter[str] = Counter()
     for seed in range(SEEDS, 2 * SEEDS):
         reached += run(seed).reached

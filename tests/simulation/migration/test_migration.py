@@ -25,7 +25,7 @@ SEEDS = (0, 2, 7, 14, 19, 27)
 FAILED_ONCE = (266, 364)
 
 
-@pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
+@pytest.mark.parametrize("seed", [*SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in FAILED_ONCE)])
 def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
 

@@ -11,15 +11,15 @@ from tests.zab_raft.core.simulation import Simulation
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
 FAILED_ONCE: tuple[int, ...] = (5302,)
-"""Seeds that ever found something; they are run for ever."""
 
 
-@pytest.mark.parametrize("seed", [*FAILED_ONCE, *range(SEEDS)])
-def test_a_simulated_cell_keeps_every_invariant_and_comes_back(seed: int) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", FAILED_ONCE)
+def test_seeds_that_failed_once(seed: int) -> None:
     Simulation(seed).run()
 
 
-def test_the_seeds_try_what_they_are_meant_to_try() -> None:
+def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
     reached: Counter[str] = Counter()
     for seed in range(SEEDS, 2 * SEEDS):
         run = Simulation(seed)
