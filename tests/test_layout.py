@@ -6,11 +6,14 @@ docs/internals/architecture.md explains them.
 from __future__ import annotations
 
 import ast
+import gc
 import re
 from collections.abc import Iterator
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
+
+import pytest
 
 from tests.layout import LAYERS, LIBRARIES, PACKAGE, ROOT, SOURCES, leads_somewhere
 
@@ -54,6 +57,15 @@ def package_of(path: Path) -> str:
 def nodes_of(path: Path) -> list[ast.AST]:
     """The module, then all that is in it."""
     return list(ast.walk(ast.parse(path.read_text())))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def syntax_trees() -> Iterator[None]:
+    """Free the cached nodes after this file. They would lengthen each garbage collection, also in later tests."""
+    gc.disable()
+    yield
+    nodes_of.cache_clear()
+    gc.enable()
 
 
 def imports_of(path: Path) -> Iterator[str]:

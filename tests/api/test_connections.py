@@ -131,17 +131,19 @@ def test_input_is_bounded_whenever_the_transport_pauses_and_resumes(
     client.send(first)
     request = b"GET /v1/get?key=/ HTTP/1.1\r\nHost: x\r\n\r\n"
     steps = [house.turn, house.turn, *([client.transport.block, client.transport.unblock] * is_blocked)]
-    sent = 0
+    sent = answered = 0
     for _ in range(300):
         if client.transport.producerState == "producing":
             client.channel.dataReceived(request * 100)
             sent += 100
         chance.choice(steps)()
-        assert (sent - answers(client).count("HTTP/1.1 ")) * len(request) < http.READ_AHEAD_BYTES + 101 * len(request)
+        answered += answers(client).count("HTTP/1.1 ")
+        client.transport.clear()
+        assert (sent - answered) * len(request) < http.READ_AHEAD_BYTES + 101 * len(request)
     if "watch" not in first:
         client.transport.unblock()
         house.settle()
-        assert answers(client).count("HTTP/1.1 ") == sent + 1
+        assert answered + answers(client).count("HTTP/1.1 ") == sent + 1
         assert client.transport.producerState == "producing"
 
 

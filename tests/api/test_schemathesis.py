@@ -14,6 +14,7 @@ from schemathesis import GenerationMode
 from schemathesis.specs.openapi.checks import positive_data_acceptance
 
 from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import WAIT_TIMEOUT_S
 from znoded.api.schema import DOCUMENT_BYTES
 
 #: They never end, and have tests of their own.
@@ -37,7 +38,7 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @pytest.fixture(scope="module")
 def session(url: str) -> str:
     request = urllib.request.Request(f"{url}/v1/session/create", b"{}", {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=10) as answer:
+    with urllib.request.urlopen(request, timeout=WAIT_TIMEOUT_S) as answer:
         return str(json.load(answer)["session"])
 
 
@@ -61,7 +62,9 @@ def test_the_answers_are_those_of_the_document(url: str, session: str, operation
                 case.body["timeout_ms"] = 10  # nobody waits for what never comes
             if "session" in case.body and "close" not in operation.path:
                 case.body["session"] = session
-        response = case.call_and_validate(base_url=url, timeout=10, excluded_checks=[positive_data_acceptance])
+        response = case.call_and_validate(
+            base_url=url, timeout=WAIT_TIMEOUT_S, excluded_checks=[positive_data_acceptance]
+        )
         if is_valid and response.status_code == 400:
             # What the document cannot say: which paths and ACLs the tree takes, and which revisions there are.
             error = response.json()["error"]

@@ -15,6 +15,7 @@ from bench.driver import BackgroundLoad, DriverError, NullServer, Relay, load
 from bench.run import speed_table
 from tests.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE, GET_DATA, SET_DATA, FakeServer
 from tests.support.server_process import free_port
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 
@@ -128,7 +129,7 @@ def test_sessions_opens_as_many_as_asked_and_closes_them(server: FakeServer) -> 
 def test_hold_keeps_sessions_alive_until_its_input_ends(server: FakeServer) -> None:
     holding = BackgroundLoad(server.port, "hold", connections=3, session_timeout_ms=1)
     assert holding.first_line() == {"mode": "hold", "connections": 3}
-    assert server.pinged.wait(timeout=10)
+    assert server.pinged.wait(timeout=WAIT_TIMEOUT_S)
     assert holding.running
     holding.end()
     assert (server.sessions, server.requests[CLOSE_SESSION]) == (3, 3)

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.support.waiting import WAIT_TIMEOUT_S
 from znoded.fencing import ForkError, InProcessGuard, StaleToken
 
 
@@ -60,7 +61,7 @@ def test_who_is_inside_of_one_object_keeps_nobody_out_of_another() -> None:
 
     thread = threading.Thread(target=work, daemon=True)
     thread.start()
-    thread.join(5.0)
+    thread.join(WAIT_TIMEOUT_S)
     assert entered == ["both"]
 
 

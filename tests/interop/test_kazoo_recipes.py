@@ -15,8 +15,8 @@ from kazoo.exceptions import BadVersionError, LockTimeout, RolledBackError
 from kazoo.recipe.cache import TreeCache, TreeEvent
 
 from tests.support.server_process import ServerProcess
+from tests.support.waiting import WAIT_TIMEOUT_S
 
-WAIT_S = 20.0
 # A client that comes back at once when its server does.
 QUICK_RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1, "max_delay": 0.1}
 
@@ -66,7 +66,7 @@ def test_a_lock_lets_one_holder_in_at_a_time(connect: Connect) -> None:
 
     clients = [connect() for _ in range(4)]
     for thread in [in_thread(partial(work, client)) for client in clients]:
-        thread.join(WAIT_S)
+        thread.join(WAIT_TIMEOUT_S)
         assert not thread.is_alive()
     assert (most_inside, entered) == (1, 20)
 
@@ -78,7 +78,7 @@ def test_a_lock_passes_on_when_its_holder_goes(connect: Connect) -> None:
     with pytest.raises(LockTimeout):
         lock.acquire(timeout=0.1)
     holder.stop()
-    assert lock.acquire(timeout=WAIT_S)
+    assert lock.acquire(timeout=WAIT_TIMEOUT_S)
 
 
 def test_an_election_has_one_leader_and_then_the_next(connect: Connect) -> None:
@@ -87,20 +87,20 @@ def test_an_election_has_one_leader_and_then_the_next(connect: Connect) -> None:
 
     def lead(name: str) -> None:
         leaders.put(name)
-        terms[name].wait(WAIT_S)
+        terms[name].wait(WAIT_TIMEOUT_S)
 
     threads = []
     for name in terms:
         election = connect().Election("/election", name)
         threads.append(in_thread(partial(election.run, lead, name)))
-    first = leaders.get(timeout=WAIT_S)
+    first = leaders.get(timeout=WAIT_TIMEOUT_S)
     assert leaders.empty()
     terms[first].set()
-    assert {first, leaders.get(timeout=WAIT_S)} == {"a", "b"}
+    assert {first, leaders.get(timeout=WAIT_TIMEOUT_S)} == {"a", "b"}
     for term in terms.values():
         term.set()
     for thread in threads:  # their clients are closed next
-        thread.join(WAIT_S)
+        thread.join(WAIT_TIMEOUT_S)
         assert not thread.is_alive()
 
 
@@ -113,7 +113,7 @@ def test_a_tree_cache_follows_every_change(connect: Connect) -> None:
     cache.start()
 
     def next_event() -> tuple[int, str | None, bytes | None]:
-        event = events.get(timeout=WAIT_S)
+        event = events.get(timeout=WAIT_TIMEOUT_S)
         data = event.event_data
         return event.event_type, data and data.path, data and data.data
 
@@ -161,17 +161,17 @@ def test_a_session_its_ephemerals_and_its_watches_live_on_over_a_restart(
     session = client.client_id[0]
     seen: queue.Queue[bytes] = queue.Queue()
     client.DataWatch("/app", lambda data, stat: seen.put(data))
-    assert seen.get(timeout=WAIT_S) == b"before"
+    assert seen.get(timeout=WAIT_TIMEOUT_S) == b"before"
 
     server.stop()
     server.start()
 
-    assert states.get(timeout=WAIT_S) == KazooState.SUSPENDED
-    assert states.get(timeout=WAIT_S) == KazooState.CONNECTED
+    assert states.get(timeout=WAIT_TIMEOUT_S) == KazooState.SUSPENDED
+    assert states.get(timeout=WAIT_TIMEOUT_S) == KazooState.CONNECTED
     assert client.client_id[0] == session
     assert other.retry(other.exists, "/app/member").ephemeralOwner == session
     other.set("/app", b"after")
-    assert seen.get(timeout=WAIT_S) == b"after"
+    assert seen.get(timeout=WAIT_TIMEOUT_S) == b"after"
 
 
 def test_what_a_client_was_told_is_there_after_the_server_was_killed(connect: Connect, server: ServerProcess) -> None:

@@ -17,6 +17,7 @@ from kazoo.client import KazooClient
 
 from tests.interop.conftest import Parts
 from tests.support.server_process import ServerProcess
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 ROWS, COLUMNS = 24, 100
 SCREEN_TIMEOUT_S = 30.0
@@ -64,7 +65,7 @@ def test_the_server_and_its_sessions_are_shown(parts: Parts, start_server: Calla
         assert "sessions:2" in screen  # this client's and the connection that zktop asks on
         assert re.search(rf"0 +127\.0\.0\.1 +{server.port} S ", screen)
         os.write(terminal, b"q")
-        assert process.wait(10) == 0
+        assert process.wait(WAIT_TIMEOUT_S) == 0
     finally:
         if process.poll() is None:
             process.kill()

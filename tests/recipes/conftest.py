@@ -10,6 +10,7 @@ from kazoo.client import KazooClient
 
 from tests.recipes.proxy import Proxy
 from tests.support.server_process import ServerProcess
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 TOML = "tick_ms = 100\n[limits]\nconnections_per_address = 0\n"
 #: The longest that the server grants is 2 s.
@@ -38,7 +39,7 @@ def connect(server: ServerProcess) -> Iterator[Connect]:
 
         def connected(address: str = server.address, timeout_s: float = 2.0) -> KazooClient:
             client = KazooClient(address, timeout=timeout_s, connection_retry=QUICK_RETRY)
-            client.start()
+            client.start(WAIT_TIMEOUT_S)
             clients.callback(client.close)
             clients.callback(client.stop)
             return client

@@ -118,7 +118,7 @@ def test_a_create_whose_answer_nobody_waits_for_leaves_nothing_behind(
     with pytest.raises((AcquireTimeout, AcquireCancelled)):
         waiting.result()
     proxy.mend()
-    with FencedLock(client, path).acquire(timeout_s=1.0):
+    with FencedLock(client, path).acquire(timeout_s=WAIT_TIMEOUT_S):
         wait_until(lambda: len(queue_of(client, path)) == 2)
 
 

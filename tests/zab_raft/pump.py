@@ -10,9 +10,9 @@ from typing import TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-T = TypeVar("T")
+from tests.support.waiting import WAIT_TIMEOUT_S
 
-PATIENCE_S = 30.0
+T = TypeVar("T")
 
 
 class PumpReactor(Clock):
@@ -31,10 +31,10 @@ class PumpReactor(Clock):
             self._calls.get()()
 
     def run_until(self, condition: Callable[[], bool]) -> None:
-        """Run what is due now and what threads ask for, until the condition holds; it must within `PATIENCE_S`."""
+        """Run what is due now and what threads ask for, until the condition holds."""
         self.advance(0)
         while not condition():
-            self._calls.get(timeout=PATIENCE_S)()
+            self._calls.get(timeout=WAIT_TIMEOUT_S)()
             self.advance(0)
 
     def result_of(self, deferred: Deferred[T]) -> T:

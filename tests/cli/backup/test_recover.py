@@ -18,7 +18,7 @@ from kazoo.client import KazooClient
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
-from tests.support.waiting import wait_for_text, wait_for_value
+from tests.support.waiting import WAIT_TIMEOUT_S, wait_for_text, wait_for_value
 from tests.tree.tables import Checkpoint
 from tests.tree.world import World
 from znoded.cli.backup.recover import look_for
@@ -37,7 +37,6 @@ reconfig = true
 heartbeat_ms = 20
 election_ms = 200
 """
-PATIENCE_S = 20.0
 
 Captured = pytest.CaptureFixture[str]
 
@@ -51,7 +50,7 @@ def table_of(member: ServerProcess) -> dict[int, str]:
 @contextmanager
 def client_of(member: ServerProcess, **options: object) -> Iterator[KazooClient]:
     client = KazooClient(member.address, timeout=20, **options)
-    client.start(timeout=PATIENCE_S)
+    client.start(timeout=WAIT_TIMEOUT_S)
     yield client
     client.stop()
     client.close()
@@ -70,7 +69,7 @@ def wait_until_all_vote(member: ServerProcess) -> None:
 def ended(member: ServerProcess) -> int:
     """The exit status of a process that ends by itself."""
     assert member._process is not None
-    member._process.wait(PATIENCE_S)
+    member._process.wait(WAIT_TIMEOUT_S)
     return member.stop()
 
 

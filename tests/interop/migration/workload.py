@@ -45,7 +45,7 @@ class Participant:
         self.client.DataWatch(STEP, lambda data, _stat: self.steps_seen.append(data))
         self.kept = self.client.Lock(f"/kept/{name}")
         self.kept.acquire()
-        self.kept_stat = self.client.exists(f"{self.kept.path}/{self.kept.node}")
+        self.kept_stat = self.client.retry(self.client.exists, f"{self.kept.path}/{self.kept.node}")
 
 
 class Workload:
@@ -110,8 +110,8 @@ class Workload:
             client.retry(client.sync, "/")
             assert KazooState.LOST not in each.states
             assert client.client_id[0] == each.session
-            assert client.exists(f"{each.kept.path}/{each.kept.node}") == each.kept_stat
-            assert not each.acknowledged.keys() - set(client.get_children(f"/{each.name}"))
+            assert client.retry(client.exists, f"{each.kept.path}/{each.kept.node}") == each.kept_stat
+            assert not each.acknowledged.keys() - set(client.retry(client.get_children, f"/{each.name}"))
         return sum(len(each.acknowledged) for each in self.participants)
 
     def _write(self, each):

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.epollreactor import EPollReactor
 
+from tests.support.waiting import WAIT_TIMEOUT_S
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Table, Welcome
 from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity
@@ -20,7 +21,6 @@ from znoded.zab_raft.peers.wire import FrameKind, FrameRecord
 
 T = TypeVar("T")
 
-PATIENCE_S = 10.0
 CELL = bytes(range(16))
 
 
@@ -29,13 +29,13 @@ def incarnation_of(seed: object) -> bytes:
 
 
 class Loop:
-    """Runs a reactor until a condition holds; it must within `PATIENCE_S`."""
+    """Runs a reactor until a condition holds; it must within `WAIT_TIMEOUT_S`."""
 
     def __init__(self) -> None:
         self.reactor: Any = EPollReactor()
 
     def run_until(self, condition: Callable[[], object]) -> None:
-        give_up_s = monotonic() + PATIENCE_S
+        give_up_s = monotonic() + WAIT_TIMEOUT_S
         while not condition():
             assert monotonic() < give_up_s, "it did not come to pass"
             self.reactor.iterate(0.02)
