@@ -14,6 +14,7 @@ attempt() {
     RUNNING=$!
     wait "$RUNNING" || status=$?
     RUNNING=
+    printf '%7s %7s  %s\n' "$began" $((SECONDS - began)) "$name" >>"$LOGS_DIR/times"
     if [ "$status" = 0 ]; then
         printf '== %s: %s s\n' "$name" $((SECONDS - began))
     else
@@ -22,7 +23,7 @@ attempt() {
     return "$status"
 }
 
-# step NAME MINUTES COMMAND...: if it fails, the run goes on, and `conclude` fails.
+# step NAME MINUTES COMMAND...: if it fails, the run goes on, and `exit_if_failed` ends it.
 step() {
     attempt "$@" || FAILED+=("$1")
 }
@@ -49,10 +50,22 @@ finish() {
     cat "$LOGS_DIR/$1"
 }
 
-# conclude: wait for all background steps, and end the run if any step has failed.
-conclude() {
+# print_times: when each step began and how long it took, and the processor time of all together.
+print_times() {
+    printf '\n== times in seconds\n%7s %7s  %s\n' began took step
+    sort --numeric-sort --stable "$LOGS_DIR/times"
+    times >"$LOGS_DIR/processor"  # in a pipe it would measure a new shell
+    printf 'processor time, user and system: %s\n' "$(tail -n 1 "$LOGS_DIR/processor")"
+}
+
+# finish_all: wait for all background steps.
+finish_all() {
     local name
     for name in "${!JOBS[@]}"; do finish "$name"; done
+}
+
+# exit_if_failed: end the run if any step has failed.
+exit_if_failed() {
     if [ "${#FAILED[@]}" != 0 ]; then
         printf '\n'
         printf '== FAILED: %s\n' "${FAILED[@]}"
