@@ -52,12 +52,12 @@ def is_found(bug: str, pattern: str, seeds: range) -> bool:
 
 def test_a_guard_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(InProcessGuard, "holding", lambda guard, name, token: nullcontext())
-    assert is_found("guard-lets-everybody-in", ResourceViolation.__name__, range(SEEDS))
+    assert is_found("guard-lets-everybody-in", ResourceViolation.__name__, range(60))
 
 
 def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks.Queue, "predecessor", lambda *_: None)
-    assert is_found("lock-lets-everybody-in", "tokens grow|one lock holder", range(SEEDS))
+    assert is_found("lock-lets-everybody-in", "tokens grow|one lock holder", range(60))
 
 
 def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
