@@ -18,7 +18,7 @@ RUN case "$EXTRAS" in *kerberos*) apt-get install -y --no-install-recommends gcc
 COPY . /source
 # The first twistd writes Twisted's plugin cache, which a read-only root file system would prevent later.
 RUN python3 -m venv /opt/znoded \
-    && /opt/znoded/bin/pip install --no-cache-dir "/source[$EXTRAS]" \
+    && /opt/znoded/bin/pip install --no-cache-dir --constraint /source/constraints.txt "/source[$EXTRAS]" \
     && /opt/znoded/bin/twistd --help > /dev/null \
     && chmod -R a+rX /opt/znoded
 

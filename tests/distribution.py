@@ -22,6 +22,7 @@ SDIST_NEEDS = (
     "NEWS.md",
     "README.md",
     "SECURITY.md",
+    "constraints.txt",
     "docs/operate/upgrades.md",
     "tests/conftest.py",
 )
@@ -54,7 +55,7 @@ def try_out(wheel: Path, directory: Path) -> None:
 
     programs = directory / "venv" / "bin"
     run(sys.executable, "-m", "venv", programs.parent)
-    run(programs / "pip", "install", "--quiet", wheel)
+    run(programs / "pip", "install", "--quiet", "--constraint", ROOT / "constraints.txt", wheel)
     assert run(programs / "znoded", "--version") == f"znoded {__version__}\n"
     assert "serve" in run(programs / "python", "-m", "znoded", "--help")
     assert "znoded-proxy" in run(programs / "twistd", "--help")

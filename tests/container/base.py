@@ -55,7 +55,7 @@ def _download_wheels() -> None:
     setup = configparser.ConfigParser()
     setup.read(ROOT / "setup.cfg")
     extras = setup["options.extras_require"]
-    download = [sys.executable, "-m", "pip", "download", f"--dest={WHEELS}"]
+    download = [sys.executable, "-m", "pip", "download", f"--dest={WHEELS}", f"--constraint={ROOT}/constraints.txt"]
     run(*download, "--no-deps", "--no-binary=gssapi,pykerberos,pure-sasl", *extras["kerberos"].split())
     wanted = f"{setup['options']['install_requires']}\n{extras['backup']}".splitlines()
     wanted += ["setuptools", "wheel", "decorator", *_build_requirements()]  # gssapi imports decorator

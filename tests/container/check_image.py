@@ -60,7 +60,7 @@ def test_the_build_context_has_the_package_and_nothing_private(buildah, checkout
     (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY . /\n")
     run(*buildah, *BUILD, f"--file={tmp_path}/Dockerfile", "--tag=localhost/context", checkout)
     package = run("git", "-C", ROOT, "ls-files", "znoded", "twisted").splitlines()
-    others = ["LICENSE", "README.md", "conf/docker-entrypoint.sh", "pyproject.toml", "setup.cfg"]
+    others = ["LICENSE", "README.md", "conf/docker-entrypoint.sh", "constraints.txt", "pyproject.toml", "setup.cfg"]
     assert set(files_of(buildah, "localhost/context")) == {*package, *others}
 
 

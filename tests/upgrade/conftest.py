@@ -107,9 +107,10 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 def _install(commit: str, environment: Path) -> None:
     with tempfile.TemporaryDirectory() as source:
         check_out(commit, source)
+        options = "--quiet", "--no-compile", f"--constraint={ROOT}/constraints.txt"
         for command in (
             [sys.executable, "-m", "venv", "--clear", "--without-pip", environment],
-            [sys.executable, "-m", "pip", "--python", environment, "install", "--quiet", "--no-compile", source],
+            [sys.executable, "-m", "pip", "--python", environment, "install", *options, source],
         ):
             subprocess.run(command, capture_output=True, check=True, timeout=INSTALL_TIMEOUT_S)
     (environment / "installed").touch()

@@ -14,7 +14,7 @@ from tests.support.server_process import ROOT, ServerProcess
 PAGE = ROOT / "docs" / "operate/upgrades.md"
 ADMIN = "127.0.0.1:8080"
 DATA_DIR = "/var/lib/znoded/data"
-INSTALL = "/opt/znoded/bin/pip install --upgrade /path/to/checkout"
+INSTALL = "/opt/znoded/bin/pip install --upgrade --constraint /path/to/checkout/constraints.txt /path/to/checkout"
 COMMAND_TIMEOUT_S = 120
 
 
