@@ -1,12 +1,17 @@
 """Three members and a proxy, each under a memory cap, get more load than they can take.
 
-One follower is away for a fifth of the time, first frozen and then killed, and returns under load. The run fails if a
-process dies, memory, descriptors or disk use still grow in the last quarter, the follower does not catch up under load,
-or a bystander loses its session. Times are only reported.
+In the steady phase, one follower is away for a fifth of the time, first frozen and then killed, and returns under load.
+In the last five minutes, or the second half of a shorter run, a client also fills the tree to its limit and empties it.
+The other load pauses during each filling, and runs while the tree is full and being emptied.
+
+The run fails if a process dies, memory, descriptors or disk use still grow in the steady phase's last quarter, the
+follower does not catch up in that phase, a full tree was not emptied both by multis and by closing a session, or a
+bystander loses its session. Times are only reported.
 """
 
 import argparse
 import logging
+import math
 import os
 import re
 import shutil
@@ -25,12 +30,15 @@ from bench.server import ServerError, four_letter_word
 from bench.tier import Proxy, large_members
 from tests.soak import load
 from tests.soak.bystander import Bystander
+from tests.soak.filler import Filler
 from tests.soak.usage import MB, SLACK, growth, usage_of
 
 #: So small that the history reaches its limit early in the run.
 HISTORY = "[history]\nbytes = 33554432\n"
-#: As shares of the run: when the follower is frozen, killed and started, and where the two compared windows begin.
+#: As shares of the steady phase: when the follower is frozen, killed and started, and where the compared windows begin.
 FROZEN, KILLED, BACK, EARLIER, LATER = 0.1, 0.2, 0.3, 0.5, 0.75
+#: The filling has a phase of its own, because its swings would hide a leak.
+FILLING_S = 300
 SAMPLE_S = 1
 ROWS = 20
 
@@ -38,9 +46,11 @@ ROWS = 20
 class Soak:
     """`servers` are by name, and `absent` is the one that will be away."""
 
-    def __init__(self, servers, absent, seconds):
+    def __init__(self, servers, absent, filler, seconds):
         self._servers, self._absent, self._seconds = servers, absent, seconds
-        #: By process and resource, pairs of the share of the run and the value.
+        self._filler = filler
+        self._steady_s = max(seconds / 2, seconds - FILLING_S)
+        #: By process and resource, pairs of the share of the steady phase and the value.
         self._samples = defaultdict(list)
         self._steps = [
             (FROZEN, "frozen", lambda: os.kill(absent.pid, signal.SIGSTOP)),
@@ -60,29 +70,38 @@ class Soak:
             if dead := [name for name, server in self._servers.items() if server.launched and not server.running]:
                 yield from (f"{name} died after {now_s:.0f} s, see {self._servers[name].log_end()}" for name in dead)
                 return
-            self._sample(now_s / self._seconds)
-            self._move_follower(now_s)
+            self._sample(now_s / self._steady_s)
+            if now_s < self._steady_s:
+                self._move_follower(now_s)
+            elif self._filler.ident is None:
+                print(f"{now_s:5.0f} the filling begins")
+                self._filler.start()
             if now_s + SAMPLE_S >= (self._row + 1) * self._seconds / ROWS:
                 self._print_row(now_s, counts()["writes"])
+        if not self._filler.is_alive():
+            yield "the filling ended early"
+        yield from (f"no full tree was emptied by {way}" for way, rounds in self._filler.emptied.items() if not rounds)
         if not self._has_caught_up:
             yield "the follower did not catch up"
         for name, resource in self._samples:
-            earlier, later = self._window(name, resource, EARLIER, LATER), self._window(name, resource, LATER)
+            earlier, later = self._window(name, resource, EARLIER, LATER), self._window(name, resource, LATER, 1)
             if grown := growth(earlier, later, SLACK[resource]):
                 yield f"{name} does not level off: {resource} grew by {grown:.0f} from the third quarter to the last"
 
     def _sample(self, share):
         for name, server in self._servers.items():
-            with suppress(ServerError, OSError):  # it is away, or has just died
+            if not server.launched:
+                continue
+            with suppress(ServerError, OSError):  # it has just died
                 for resource, value in usage_of(server).items():
                     self._samples[name, resource].append((share, value))
 
-    def _window(self, name, resource, begin, end=1):
+    def _window(self, name, resource, begin, end=math.inf):
         return [value for share, value in self._samples[name, resource] if begin <= share < end]
 
     def _move_follower(self, now_s):
         if self._steps:
-            if now_s >= self._steps[0][0] * self._seconds:
+            if now_s >= self._steps[0][0] * self._steady_s:
                 _, what, act = self._steps.pop(0)
                 act()
                 print(f"{now_s:5.0f} the follower is {what}")
@@ -95,7 +114,7 @@ class Soak:
 
     def _print_row(self, now_s, writes):
         def peak(name, resource):
-            values = self._window(name, resource, self._row_s / self._seconds)
+            values = self._window(name, resource, self._row_s / self._steady_s)
             return f"{max(values):4.0f}" if values else "   -"
 
         rate = (writes - self._row_writes) / max(now_s - self._row_s, SAMPLE_S)
@@ -137,8 +156,8 @@ def soak(directory, options):
         load.fill(ports["leader"])
         bystanders = {name: running.enter_context(closing(Bystander(port))) for name, port in ports.items()}
         began_s = time.monotonic()
-        with load.running(list(ports.values()), seconds + load.TIMEOUT_S) as counts:
-            faults = list(Soak(servers, servers["absent"], seconds).run(counts))
+        with load.running(list(ports.values()), seconds + load.TIMEOUT_S) as (counts, paused):
+            faults = list(Soak(servers, servers["absent"], Filler(ports, paused), seconds).run(counts))
             done, elapsed_s = counts(), time.monotonic() - began_s
         print("load:", ", ".join(f"{kind} {total} ({total / elapsed_s:.1f}/s)" for kind, total in done.items()))
         faults += [f"no {kind} were answered" for kind in load.WORK if not done[kind]]

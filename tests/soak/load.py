@@ -31,29 +31,39 @@ def fill(port):
 
 @contextmanager
 def running(ports, seconds):
-    """Loads each port, for at most so long. Gives a function that returns the counts so far, by kind.
+    """Loads each port, for at most so long. Gives a function for the counts so far, by kind, and one for a pause.
 
     It has a process of its own, so that the bystander does not wait for its threads.
     """
     context = multiprocessing.get_context("spawn")
     counts = context.Array("q", len(KINDS))
-    process = context.Process(target=_run, args=(ports, seconds, counts))
+    is_paused = context.RawValue("b")
+
+    @contextmanager
+    def paused():
+        is_paused.value = True
+        try:
+            yield
+        finally:
+            is_paused.value = False
+
+    process = context.Process(target=_run, args=(ports, seconds, counts, is_paused))
     process.start()
     try:
-        yield lambda: dict(zip(KINDS, counts.get_obj(), strict=True))
+        yield lambda: dict(zip(KINDS, counts.get_obj(), strict=True)), paused
     finally:
         process.kill()
         process.join()
 
 
-def _run(ports, seconds, counts):
+def _run(ports, seconds, counts, is_paused):
     def count(kind, number=1):
         with counts.get_lock():
             counts[KINDS.index(kind)] += number
 
     for port in ports:
         for kind, requests in _batches(port):
-            threading.Thread(target=_client, args=(port, kind, requests, count), daemon=True).start()
+            threading.Thread(target=_client, args=(port, kind, requests, count, is_paused), daemon=True).start()
     time.sleep(seconds)
 
 
@@ -79,7 +89,7 @@ def _batches(port):
         yield "sessions", visit  # these expire
 
 
-def _client(port, kind, requests, count):
+def _client(port, kind, requests, count, is_paused):
     batch = b"".join(request(xid, *each) for xid, each in enumerate(requests, 1))
     while True:
         try:
@@ -90,6 +100,8 @@ def _client(port, kind, requests, count):
                 connection.sendall(codec.connect_request(TIMEOUT_S * 1000))
                 _frame(file)
                 while True:
+                    while is_paused.value:
+                        time.sleep(0.2)
                     connection.sendall(batch)
                     count("refused", sum(_frame(file)[12:16] != bytes(4) for _ in requests))
                     if kind == "sessions":
