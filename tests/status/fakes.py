@@ -78,6 +78,7 @@ class Server:
     stats: RequestStats = field(default_factory=RequestStats)
     outstanding: int = 0
     node_count: int = 8
+    history_limit_bytes: int = 1 << 28
     has_leader: bool = True
     is_proxy: bool = False
     proposal_sizes: tuple[int, int, int] | None = None

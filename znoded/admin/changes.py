@@ -52,7 +52,8 @@ class Changes:
                 message = f"a restore or recovery lost that time; the last revision before it is {gap.last_kept}"
                 raise RouteError(HTTPStatus.GONE, "compacted", message)
         times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms}
-        return {"revision": revision, "oldest_revision": history.oldest, **times}
+        limit_bytes = self._tree.options.history_bytes
+        return {"revision": revision, "oldest_revision": history.oldest, "history_limit_bytes": limit_bytes, **times}
 
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""

@@ -137,7 +137,8 @@ class Words:
 
     def _envi(self) -> str:
         admin = {"znoded.admin": self.server.admin_url} if self.server.admin_url else {}
-        return "Environment:\n" + _lines(environment() | admin, "=")
+        history = {"znoded.history_limit_bytes": str(self.server.history_limit_bytes)}
+        return "Environment:\n" + _lines(environment() | history | admin, "=")
 
     def _dirs(self) -> str:
         return _lines(reports.directory_sizes(self.server), ": ")

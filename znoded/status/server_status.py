@@ -95,6 +95,10 @@ class ServerStatus:
     def node_count(self) -> int:
         return node_count(self.state.tree)
 
+    @property
+    def history_limit_bytes(self) -> int:
+        return self.state.tree.options.history_bytes
+
     def is_public(self, path: bytes) -> bool:
         """Whether a path may be named to somebody who has not logged in: the roles of tenants let anybody read it."""
         return self.state.tree.roles_let_read(path, ())

@@ -20,10 +20,11 @@ from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history import conditional_writes, revert
+from znoded.cli.history import conditional_writes, deletion_notice, history_limit, revert
 from znoded.cli.history.conditional_writes import Writer, multi
-from znoded.cli.znodes import tree_reader
+from znoded.cli.znodes import tree_reader, writing
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.testing.certificates import make_certificates
@@ -106,11 +107,11 @@ def before(owner, name, interfere, call=1):
     """Runs `interfere` just before that call of a function."""
     calls, real = [], getattr(owner, name)
 
-    def wrapped(*arguments):
+    def wrapped(*arguments, **options):
         calls.append(None)
         if len(calls) == call:
             interfere()
-        return real(*arguments)
+        return real(*arguments, **options)
 
     with patch.object(owner, name, wrapped):
         yield
@@ -512,6 +513,99 @@ def test_an_interrupted_run_saves_what_the_history_may_lose(znoded, client):
     assert (os.stat(saved).st_mode & 0o777, client.exists("/a/9")) == (0o600, None)
     znoded.ok("load", "--overwrite", "/a", saved, *ANN)
     assert state(client) == was
+
+
+@pytest.fixture(scope="module")
+def limited(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("limited"), 'client.drain_ms = 0\nhistory.bytes = "2MiB"') as process:
+        yield process
+
+
+class TestHistoryLimit:
+    CANNOT = (
+        "this cannot be undone without a backup: it is larger than the server's history of 2.0 MiB (history.bytes)\n"
+    )
+
+    @pytest.fixture
+    def client(self, limited):
+        with connected(limited.address) as client:
+            client.chroot = client.create("/test-", sequence=True)
+            client.create("/a")
+            yield client
+
+    @pytest.fixture
+    def znoded(self, limited, client):
+        return Znoded(limited.address + client.chroot, limited.admin_port)
+
+    def fill(self, client, count, value_bytes=100_000, name_bytes=0, acl_bytes=0):
+        def create(number):
+            acl = [make_acl("world", "anyone", all=True), make_digest_acl(f"{number:0{acl_bytes}}", "pw", read=True)]
+            return client.create_async(f"/a/{number:0{name_bytes}}", bytes(value_bytes), acl if acl_bytes else None)
+
+        for request in list(map(create, range(count))):
+            request.get()
+
+    @pytest.mark.parametrize("shape", [(23, 100_000), (800, 3000), (800, 0, 1500), (600, 0, 0, 5000)], ids=str)
+    def test_rm_warns_of_large_values_paths_and_acls(self, limited, znoded, client, shape):
+        self.fill(client, *shape)
+        then = now(client)
+        with patch.object(AdminClient, "open", side_effect=AdminError("unreachable")):
+            assert Znoded(limited.address + client.chroot)("rm", "-rn", "/a").err == self.CANNOT
+        done = znoded("rm", "-r", "/a", "--json")
+        assert (done.status, json.loads(done.out), done.err) == (0, {"deleted": shape[0] + 1}, self.CANNOT)
+        assert get(limited, "/znode/revision")["oldest_revision"] > then
+
+    def test_rm_takes_the_limit_from_the_listener_without_envi(self, forgetful):
+        with connected(forgetful.address) as client:
+            client.chroot = client.create("/large")
+            client.create("/a")
+            self.fill(client, 11)
+        assert "history of 1.0 MiB" in Znoded(forgetful.address, forgetful.admin_port)("rm", "-r", "/large").err
+
+    def test_a_revert_outlives_its_source_and_can_be_undone(self, limited, znoded, client, tmp_path):
+        self.fill(client, 16)
+        was, done = state(client), znoded("rm", "-r", "/a")
+        assert "undo" not in done.err
+        reverted = znoded(*printed(done.err), "-y")
+        assert get(limited, "/znode/revision")["oldest_revision"] > int(printed(done.err)[3])
+        assert (state(client), list(tmp_path.iterdir())) == (was, [])
+        znoded.ok(*printed(reverted.err), "-y")
+        assert client.exists("/a") is None
+
+    def test_a_revert_saves_its_source_before_it_pushes_it_out(self, znoded, client, tmp_path):
+        self.fill(client, 16)
+        was, command, saved = state(client), printed(znoded("rm", "-r", "/a").err), []
+
+        def interrupt():
+            saved.extend(tmp_path.iterdir())
+            raise KeyboardInterrupt
+
+        with before(Writer, "_write", interrupt, call=12):
+            message = znoded(*command, "-y").err
+        assert ("to do the rest" in message, "cannot be repeated" in message) == (False, True)
+        znoded.ok("load", "--overwrite", "/a", *saved)
+        assert state(client) == was
+
+    def test_a_large_revert_promises_no_undo(self, limited, znoded, client, tmp_path):
+        Znoded("", limited.admin_port).ok("backup", tmp_path / "backup", "--data-dir", limited.data_dir)
+        self.fill(client, 23)
+        for flag in "--dry-run", "--yes":
+            done = znoded("revert", "/a", "--from-backup", tmp_path / "backup", "--json", flag)
+            assert (json.loads(done.out)["undo"], done.err) == (None, self.CANNOT)
+        assert client.get_children("/a") == []
+
+    def test_rm_withdraws_its_command_after_the_writes_of_others(self, znoded, client):
+        client.create("/small")
+        with before(writing, "write_each", lambda: self.fill(client, 25)):
+            assert "cannot be undone after all" in znoded("rm", "-r", "/small").err.splitlines()[-1]
+
+    @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
+    def test_with_an_unknown_limit_the_history_decides_afterwards(self, znoded, client, count, is_kept):
+        self.fill(client, count)
+        with patch.object(deletion_notice, "LIMIT_KEY", "absent"), patch.object(history_limit, "LIMIT_FIELD", "absent"):
+            message = znoded("rm", "-r", "/a").err
+        assert message.startswith("it may not be possible to undo this")
+        assert ("znoded revert" in message, "after all" in message) == (is_kept, not is_kept)
 
 
 def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, client):

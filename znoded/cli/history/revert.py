@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import click
 from kazoo.handlers.threading import KazooTimeoutError
@@ -27,11 +28,13 @@ from znoded.cli.connection.zk_client import (
     path_argument,
 )
 from znoded.cli.history.access_rights import Rights
+from znoded.cli.history.change_size import revert_bytes
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
+from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.history.moment import FORMS, Moment, MomentType, history_reach, revision_of
 from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, stat_of
 from znoded.cli.history.revert_text import difference_fields, print_difference, summary
-from znoded.cli.history.undo_command import present_revision, print_command, revert_command
+from znoded.cli.history.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.dump import write_dump
@@ -139,6 +142,10 @@ def revert(
             print_difference(difference)
             print_line(_headline(difference, plan, path, name, dry_run))
         skipping = ["--skip-denied"] * skip_denied
+        limit = HistoryLimit(history, connection.timeout_s)
+        change_bytes = revert_bytes(live, plan, difference.then, difference.now)
+        notice = UndoNotice(connection, limit, change_bytes)
+        notice.warn()
         if plan and not dry_run:
             if not yes:
                 _ask()
@@ -146,16 +153,28 @@ def revert(
                     present = past(present_revision(connection, client))
                     _require_unchanged(now, _read_again(present, live, path))
             undo = revert_command(connection, history.url, top, ["--to", str(present.revision), *skipping])
-            print_command(connection, "to undo this", undo)
+            notice.begin("to undo this", undo, present.revision)
             again = revert_command(connection, history.url, path, [*source, *skipping, *counters.options])
-            _write(live, plan, difference, again, can_read_again=backup not in (None, "-"))
+            # The history also holds the change that is reverted, which is about as large.
+            saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None
+            with notice.checked_afterwards():
+                _write(
+                    live,
+                    plan,
+                    difference,
+                    again=lambda: None if backup is None and limit.keeps(revision) is False else again,
+                    has_copy=bool(saved) or backup not in (None, "-"),
+                )
+            if saved:
+                Path(saved).unlink(missing_ok=True)
+            undo = notice.command
     if as_json:
         print_json(
             {"path": path, "revision": revision, "dry_run": dry_run, "undo": undo, **difference_fields(difference)}
         )
-    elif undo:
+    elif plan and not dry_run:
         left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
-        print_line(f"{path} is back at {name}{left}" + ("" if is_terminal() else f"; to undo this: {undo}"))
+        print_line(f"{path} is back at {name}{left}" + ("" if is_terminal() or not undo else f"; to undo this: {undo}"))
 
 
 @contextmanager
@@ -325,7 +344,10 @@ def _require_unchanged(shown: State, now: State) -> None:
         raise Refusal(f"{path} was changed by another client meanwhile", "repeat the command to see the new difference")
 
 
-def _write(live: LiveTree, plan: Plan, difference: Difference, again: str, *, can_read_again: bool) -> None:
+def _write(
+    live: LiveTree, plan: Plan, difference: Difference, *, again: Callable[[], str | None], has_copy: bool
+) -> None:
+    """Make the writes. If they stop, `again` gives the command for the rest, or None if its source is gone."""
     sys.stdout.flush()
     writer = Writer(live, {path: stat_of(znode) for path, znode in difference.now.items()})
     try:
@@ -339,19 +361,23 @@ def _write(live: LiveTree, plan: Plan, difference: Difference, again: str, *, ca
         if plan.temporary and done:
             count = counted(len(plan.temporary), "znode")
             warn(f"until the rest is done, {count} may have a temporary ACL, such as {plan.temporary[0]}")
-        print_command(live.connection, "to do the rest", again)
-        if done and not can_read_again:
+        if done and not has_copy:
             _save(difference)
+        if command := again():
+            print_command(live.connection, "to do the rest", command)
+        else:
+            warn("the history no longer has the old state, so this command cannot be repeated")
         raise
 
 
-def _save(difference: Difference) -> None:
-    """The writes so far may have pushed the old state out of the history, so that this process has the only copy."""
+def _save(difference: Difference) -> str | None:
+    """Dump the old state into a temporary file, and return its name. The writes may push it out of the history."""
     with_acl = {*difference.created, *difference.acls}
     paths = with_acl.union(difference.values)
     if not paths:
-        return
+        return None
     root = next(iter(difference.then))
+    name = None
     try:
         descriptor, name = tempfile.mkstemp(prefix="znoded-revert-", suffix=".json")
         with open(descriptor, "w") as file:
@@ -360,5 +386,8 @@ def _save(difference: Difference) -> None:
             )
     except OSError as error:
         warn(f"cannot save the old values and ACLs in a temporary file: {error.strerror}")
-    else:
-        warn(f"if that is no longer possible, `znoded load --overwrite` takes the old state for {root} from {name}")
+        if name:
+            Path(name).unlink(missing_ok=True)
+        return None
+    warn(f"if this revert cannot be finished, `znoded load --overwrite` takes the old state for {root} from {name}")
+    return name

@@ -6,29 +6,16 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
-from functools import cached_property
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from itertools import groupby
 from typing import Any
 
-import click
-
-from znoded.cli.connection.admin_client import (
-    DEFAULT_URL,
-    URL_VARIABLE,
-    AdminClient,
-    AdminError,
-    admin_client,
-    given_files,
-    use_files,
-)
-from znoded.cli.connection.admin_discovery import ADMIN_KEY, ask_server, environment_of, has_session, reached
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.cli.connection.admin_client import DEFAULT_URL, URL_VARIABLE, given_files
 from znoded.cli.connection.repeats import repeated
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.output import warn
-from znoded.feature_level import BUILD_ID
 
 #: The fields of a `Connection` whose options are repeated. The others hold passwords.
 _FLAGS = {"token_dir": "--data-dir"} | {
@@ -78,67 +65,46 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
     warn(f"  {command}")
 
 
-class DeletionNotice:
-    """Tells how to undo `rm -r`. It prints nothing for ZooKeeper, which has no history."""
+class UndoNotice:
+    """Prints the command that undoes a change only if the history has room for the change, and otherwise a warning."""
 
-    def __init__(self, connection: Connection, client: Any, path: str) -> None:
+    def __init__(self, connection: Connection, limit: HistoryLimit, change_bytes: int) -> None:
         self._connection = connection
-        self._client = client
-        self._path = path
-        self._printed = ""
+        self._limit = limit
+        self._change_bytes = change_bytes
+        self._has_room = limit.has_room(change_bytes)
+        self._heading = ""
+        self._revision = 0
+        #: None before the change, and if it cannot be undone.
+        self.command: str | None = None
 
-    @cached_property
-    def _start(self) -> tuple[str, int] | None:
-        if (admin_url := _admin_url(self._connection, self._client)) is None:
-            return None
-        _borrow_tls_files(self._connection, admin_url)
-        return admin_url, present_revision(self._connection, self._client)
+    def warn(self) -> None:
+        """Say so if there is no room. A dry run does this too."""
+        if not self._has_room:
+            warn(self._limit.warning(self._change_bytes))
 
-    def show(self, *, skip_denied: bool) -> None:
-        """To be called before deletions. It prints again only if a denied znode has changed the command."""
-        if self._start is not None:
-            admin_url, revision = self._start
-            options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
-            if (command := revert_command(self._connection, admin_url, self._path, options)) != self._printed:
-                heading = f"the subtree is whole at revision {revision}; to get it back"
-                heading += "" if admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
-                print_command(self._connection, heading, command)
-                self._printed = command
+    def begin(self, heading: str, command: str, revision: int) -> None:
+        """Note the command before a write, and print it if it is new and there is room."""
+        if self._has_room and command != self.command:
+            print_command(self._connection, heading, command)
+        self._heading, self.command, self._revision = heading, command, revision
 
-
-def _borrow_tls_files(connection: Connection, admin_url: str) -> None:
-    """`rm` has no options for the admin listener, so those of the client port are tried."""
-    if not admin_url.startswith("https:") or any(os.environ.get(f"{URL_VARIABLE}_{name}") for name in ("CA", "CERT")):
-        return
-    trust = {"ca": connection.tls_ca}
-    for files in {**trust, "cert": connection.tls_cert, "key": connection.tls_key}, trust, {}:
-        use_files(files)
+    @contextmanager
+    def checked_afterwards(self) -> Iterator[None]:
+        """Ask the history when the block ends: withdraw the command, or print the one that was held back."""
         try:
-            AdminClient(admin_url).json("GET", "/znode", timeout_s=DIAGNOSIS_TIMEOUT_S)
-        except click.ClickException as error:
-            if isinstance(error, AdminError) and error.status:  # any answer shows that the handshake worked
-                return
+            yield
+            if self._limit.is_exceeded(self._change_bytes):  # of a change that was interrupted, a part may fit
+                self.command = None
+        finally:
+            self._check()
 
-
-def _admin_url(connection: Connection, client: Any) -> str | None:
-    """The user's admin listener, or else the one that the server names. None: it is not znoded.
-
-    Empty if it is unknown. It is not guessed: the command would send its login there.
-    """
-    environment = environment_of(connection, client)
-    is_znoded = "znoded.version" in environment or (
-        "zookeeper.version" not in environment and BUILD_ID in ask_server(connection, client, b"srvr")
-    )
-    if not is_znoded:
-        return None
-    told, given = environment.get(ADMIN_KEY), os.environ.get(URL_VARIABLE)
-    if given:
-        with suppress(click.ClickException):
-            admin = admin_client(given, connection.auth, connection.token_dir)
-            with suppress(AdminError):
-                if told and not has_session(admin, client, DIAGNOSIS_TIMEOUT_S):
-                    return reached(told, client)
-            return admin.url
-    if told:
-        return reached(told, client)
-    return "" if connection.hosts else DEFAULT_URL
+    def _check(self) -> None:
+        if self.command is None:
+            return
+        if (is_kept := self._limit.keeps(self._revision)) is False:
+            warn(f"this cannot be undone after all: the server's history no longer has revision {self._revision}")
+            self.command = None
+        elif not self._has_room:
+            condition = "" if is_kept else ", if the history still has that revision"
+            print_command(self._connection, self._heading + condition, self.command)

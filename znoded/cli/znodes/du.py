@@ -91,13 +91,13 @@ def du(
 def _present(connection: Connection, admin: str, data_dir: str | None, query: Query) -> Report:
     """With `--admin` alone, the default of `--hosts` is not used: it may be another cluster's."""
     if is_admin_given() and not connection.hosts:
-        return _from_server(connection, admin_client(admin, connection.auth, data_dir), query)
+        return measured_by_server(connection, admin_client(admin, connection.auth, data_dir), query)
     connection = replace(connection, token_dir=data_dir)
     with connection.open() as client:
         tree = LiveTree(connection, client)
         try:
             listener = _given_listener(tree, admin) if is_admin_given() else named_listener(connection, client)
-            report = None if listener is None else _from_server(connection, listener, query)
+            report = None if listener is None else measured_by_server(connection, listener, query)
         except click.ClickException as error:
             report = None
             if is_admin_given() and not isinstance(error, RequestFailed):
@@ -119,7 +119,8 @@ def _is_denied_too(tree: LiveTree, report: Report) -> bool:
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
 
 
-def _from_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
+def measured_by_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
+    """Let an admin listener count. Raises ClickException."""
     root = server_path(connection, query.path)
     parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
     try:

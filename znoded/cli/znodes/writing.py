@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from itertools import islice
 from typing import Any, BinaryIO
 
@@ -25,7 +26,7 @@ from znoded.cli.connection.zk_client import (
     pipelined,
     superuser_options,
 )
-from znoded.cli.history.undo_command import DeletionNotice
+from znoded.cli.history.deletion_notice import deletion_notice
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
@@ -177,26 +178,26 @@ def rm(
     version: int,
     as_json: bool,
 ) -> int:
-    """Delete a znode, or with -r a subtree. On znoded, -r prints the command that brings it back."""
+    """Delete a znode, or with -r a subtree. On znoded, -r prints how to undo it, or warns that it is too large."""
     if path == "/" and not (recursive and everything):
         raise click.ClickException("refusing to delete /; rm -r / --everything deletes all znodes below it")
     if server_path(connection, path) == SYSTEM:
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     if recursive and version != -1:
         raise click.ClickException("--version cannot be used with --recursive")
-    with connection.open() as client, about(path):
+    with connection.open() as client, about(path), ExitStack() as stack:
         tree = LiveTree(connection, client)
         paths = [] if force and not list(tree.read([path])) else [path]
         in_batches = 0
-        notice = DeletionNotice(connection, client, path)
         walk = Walk(tree, path, depth=None if recursive else 0, system=False)
+        show_undo = stack.enter_context(deletion_notice(tree, path, walk)) if paths and recursive else lambda: None
         if paths and (recursive or dry_run):
             paths = []
             for znode, names in walk:
                 if znode.path != "/":
                     paths.append(znode.path)
                 if len(names) >= BATCH_CHILDREN and not dry_run:
-                    notice.show(skip_denied=bool(walk.denied))
+                    show_undo()
                     in_batches += _delete_leaves(tree, znode.path, names)
             paths.reverse()
         if dry_run:
@@ -208,7 +209,7 @@ def rm(
             return 0
         if recursive:
             if paths:
-                notice.show(skip_denied=bool(walk.denied))
+                show_undo()
             done = write_each(tree, "deleting", paths, client.delete_async, missing_is_done=True, may_repeat=True)
         else:
             done = write_each(

@@ -1,0 +1,86 @@
+"""Estimates how many bytes a change adds to the history. `tree/history/block.py` has the stored form."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Any
+
+import click
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.repeats import repeated
+from znoded.cli.history.access_rights import stored_acl
+from znoded.cli.history.conditional_writes import Action, Write
+from znoded.cli.history.revert_plan import State
+from znoded.cli.progress import count_progress
+from znoded.cli.znodes.du import Query, measured_by_server
+from znoded.cli.znodes.tree_reader import LiveTree, Walk, Znode, server_path
+from znoded.tree.acl import encode_acl
+from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
+from znoded.tree.sizes import ORDERS
+
+#: A record beside its path, value and ACL: the Stat, a part of the parent's, the revision, the time and some lengths.
+RECORD_BYTES = 140
+
+
+def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limit_bytes: int) -> int:
+    """Estimate the deletion of a subtree, but for what may not be read. The count may stop beyond `limit_bytes`.
+
+    A listener counts far faster than a walk, but only values. The first znodes then stand for all paths and ACLs.
+    """
+    walk = ((znode.path, znode.stat.data_length) for znode, _ in Walk(tree, root, system=False) if znode.stat)
+    sample = dict(islice(walk, BLOCK_CHANGES))
+    values_bytes = sum(sample.values())
+    total_bytes = values_bytes + sum(_record_bytes(tree, path) for path in sample)
+    acl_bytes = _acl_bytes(list(_acls(tree, sample)), total_bytes)
+    total_bytes += acl_bytes
+    if len(sample) < BLOCK_CHANGES:
+        return total_bytes
+    if listener is not None:
+        with suppress(click.ClickException):
+            report = measured_by_server(tree.connection, listener, Query(root, 0, 1, ORDERS[0]))
+            if not report["denied_count"]:  # the client port may allow more
+                return int(report["bytes"] + report["znodes"] * (total_bytes - values_bytes) / len(sample))
+    with count_progress("measuring", None) as advance:
+        for path, value_bytes in walk:
+            total_bytes += _record_bytes(tree, path) + value_bytes + acl_bytes // len(sample)
+            if total_bytes > limit_bytes:
+                break
+            advance(1)
+    return total_bytes
+
+
+def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: State) -> int:
+    """Estimate the writes that lead from `now` to `then`. Each records its znode as it is before and after."""
+    total_bytes, acls = 0, []
+    for action, znode, _ in writes:
+        ends = [state[znode.path] for state in (now, then) if znode.path in state]
+        if action is Action.STEP:  # it creates and deletes an empty child
+            ends = [Znode(znode.path, None)] * 2
+        elif action is Action.SET_ACL:
+            ends = [ends[0], ends[-1]]
+        total_bytes += sum(_record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
+        acls.append(ends[0].acl)
+    return total_bytes + _acl_bytes(acls, total_bytes)
+
+
+def _record_bytes(tree: LiveTree, path: str) -> int:
+    """Count a path twice: it is in the record, and in the segment's directory."""
+    return RECORD_BYTES + 2 * len(server_path(tree.connection, path).encode())
+
+
+def _acl_bytes(acls: Sequence[Sequence[Any]], records_bytes: int) -> int:
+    """Count each distinct ACL once for each block of records."""
+    per_block = max(1, min(BLOCK_CHANGES, len(acls) * BLOCK_BYTES // (records_bytes or 1)))
+    distinct = {(place // per_block, tuple(acl)) for place, acl in enumerate(acls)}
+    return sum(len(encode_acl(stored_acl(acl))) for _, acl in distinct)
+
+
+def _acls(tree: LiveTree, paths: Iterable[str]) -> Iterator[Sequence[Any]]:
+    connection, client = tree.connection, tree.client
+    for _, (request,), _ in repeated(connection, client, paths, lambda path: [client.get_acls_async(path)]):
+        with suppress(NoAuthError, NoNodeError):
+            yield connection.result(request)[0]
