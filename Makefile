@@ -2,6 +2,7 @@
 
 VENV := .venv
 BIN := $(VENV)/bin
+INSTALL := $(BIN)/pip install --quiet --constraint constraints.txt
 # The system's Python, if it is new enough: distributions build theirs with profile-guided optimisation, version managers
 # mostly do not, and then it serves a third fewer requests (docs/reference/performance.md).
 IS_USABLE := import ensurepip, sys; sys.exit(sys.version_info < (3, 11))
@@ -101,7 +102,7 @@ $(NODE)/node_modules: $(NODE)/package-lock.json
 newest-python:
 	if command -v micromamba >/dev/null && ! [ -e $(NEWEST)/installed ]; then \
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(NEWEST) --channel conda-forge python=3.14 pip && \
-		$(NEWEST)/bin/python -m pip install --quiet fastcrc lmdb && touch $(NEWEST)/installed; fi
+		$(NEWEST)/bin/python -m pip install --quiet --constraint constraints.txt fastcrc lmdb && touch $(NEWEST)/installed; fi
 
 helm:
 	if command -v micromamba >/dev/null && ! [ -e $(HELM)/bin/helm ]; then \
@@ -130,7 +131,7 @@ drill: $(VENV)/installed-test ## inject faults into three members and two proxie
 	$(BIN)/python -m tests.drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
 
-soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each; their resource use must level off
+soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each, then fill and empty the tree
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)
 
 partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU faults in network namespaces; SCENARIOS="loss ..." chooses some
@@ -184,34 +185,34 @@ dist: $(VENV)/installed-dist ## build the sdist and the wheel in dist/, check th
 	$(BIN)/python -m tests.distribution dist
 
 hooks: $(VENV)/installed-lint ## let git run ruff before each commit and mypy before each push
-	$(BIN)/pip install --quiet 'pre-commit>=3.2'
+	$(INSTALL) 'pre-commit>=3.2'
 	$(BIN)/pre-commit install
 
 $(BIN)/python:
 	$(PYTHON) -m venv $(VENV)
 
 # pip does not compile an editable install; where Python writes no bytecode, each start would compile it again.
-$(VENV)/installed: $(BIN)/python setup.cfg pyproject.toml
-	$(BIN)/pip install --quiet --editable .
+$(VENV)/installed: $(BIN)/python setup.cfg pyproject.toml constraints.txt
+	$(INSTALL) --editable .
 	$(BIN)/python -m compileall -q znoded
 	touch $@
 
 $(VENV)/installed-test: $(VENV)/installed
-	$(BIN)/pip install --quiet --editable '.[test]'
+	$(INSTALL) --editable '.[test]'
 	touch $@
 
 $(VENV)/installed-lint: $(VENV)/installed-test
-	$(BIN)/pip install --quiet --editable '.[test,lint]'
+	$(INSTALL) --editable '.[test,lint]'
 	touch $@
 
 $(VENV)/installed-docs: $(VENV)/installed
-	$(BIN)/pip install --quiet --editable '.[docs]'
+	$(INSTALL) --editable '.[docs]'
 	touch $@
 
 $(VENV)/installed-dist: $(VENV)/installed
-	$(BIN)/pip install --quiet 'build>=1.4' 'twine>=6.1'
+	$(INSTALL) 'build>=1.4' 'twine>=6.1'
 	touch $@
 
 $(VENV)/installed-interop: $(VENV)/installed-test tests/interop/requirements.txt
-	$(BIN)/pip install --quiet --requirement tests/interop/requirements.txt
+	$(INSTALL) --requirement tests/interop/requirements.txt
 	touch $@
