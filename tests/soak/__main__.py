@@ -67,8 +67,8 @@ class Soak:
         began_s = time.monotonic()
         while (now_s := time.monotonic() - began_s) < self._seconds:
             time.sleep(SAMPLE_S)
-            if dead := [name for name, server in self._servers.items() if server.launched and not server.running]:
-                yield from (f"{name} died after {now_s:.0f} s, see {self._servers[name].log_end()}" for name in dead)
+            if deaths(self._servers):
+                yield f"the run was cut short after {now_s:.0f} s"
                 return
             self._sample(now_s / self._steady_s)
             if now_s < self._steady_s:
@@ -123,6 +123,12 @@ class Soak:
         self._row, self._row_s, self._row_writes = self._row + 1, now_s, writes
 
 
+def deaths(servers):
+    """A fault for each process that has exited by itself."""
+    dead = {name: server for name, server in servers.items() if server.launched and not server.running}
+    return [f"{name} died, see {server.log_end()}" for name, server in dead.items()]
+
+
 def zxid_of(server):
     """0 if it does not serve."""
     found = re.search(rb"Zxid: (0x\w+)", four_letter_word(server.port, b"srvr"))
@@ -161,6 +167,8 @@ def soak(directory, options):
             done, elapsed_s = counts(), time.monotonic() - began_s
         print("load:", ", ".join(f"{kind} {total} ({total / elapsed_s:.1f}/s)" for kind, total in done.items()))
         faults += [f"no {kind} were answered" for kind in load.WORK if not done[kind]]
+        if died := deaths(servers):
+            return faults + died
         for name, bystander in bystanders.items():
             if not bystander.has_its_session():
                 faults.append(f"the bystander at the {name} lost its session")
@@ -169,7 +177,7 @@ def soak(directory, options):
                 ordered = sorted(latencies_s) or [0]
                 p50, p99, worst = (1000 * ordered[int(share * (len(ordered) - 1))] for share in (0.5, 0.99, 1))
                 print(f"  {len(latencies_s)} {kind}s, p50 {p50:.0f} ms, p99 {p99:.0f} ms, worst {worst:.0f} ms")
-    return faults
+        return faults + deaths(servers)
 
 
 def main():

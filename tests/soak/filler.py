@@ -37,14 +37,15 @@ class Filler(threading.Thread):
             began_s = time.monotonic()
             with _session(port) as client:
                 with self._load_paused():  # one client's share of an overloaded cluster would fill it too slowly
-                    count = _retried(_fill, client, bytes(size_bytes), way == BY_CLOSE)
+                    names = _retried(_fill, client, bytes(size_bytes), way == BY_CLOSE)
                 filling_s = time.monotonic() - began_s
-                assert count, "the tree has no room for one large value"
-                print(f"      filled at the {name} in {filling_s:.0f} s: {count} values of {size_bytes} bytes")
+                assert names, "the tree has no room for one large value"
+                print(f"      filled at the {name} in {filling_s:.0f} s: {len(names)} x {size_bytes} bytes")
                 time.sleep(FULL_S)
                 full_s = time.monotonic()
                 if way == BY_MULTIS:
-                    _retried(_delete_all, client)
+                    for start in range(0, len(names), MULTI_DELETES):
+                        _retried(_delete, client, names[start : start + MULTI_DELETES])
             with _session(port) as client:
                 while _retried(_children, client):
                     time.sleep(RETRY_S)
@@ -72,7 +73,7 @@ def _retried(call, *arguments):
 
 
 def _fill(client, value, ephemeral):
-    """Create znodes until one is refused. Returns how many there are."""
+    """Create znodes until one is refused. Returns the names of all."""
     client.ensure_path(PARENT)
     with suppress(QuotaExceededError):
         while True:
@@ -81,14 +82,14 @@ def _fill(client, value, ephemeral):
                 client.create_async(f"{PARENT}/", value, ephemeral=ephemeral, sequence=True) for _ in batch
             ]:
                 request.get()
-    return len(_children(client))
+    return _children(client)
 
 
-def _delete_all(client):
-    while names := _children(client):
-        with client.transaction() as transaction:
-            for name in names[:MULTI_DELETES]:
-                transaction.delete(f"{PARENT}/{name}")
+def _delete(client, names):
+    """Send one multi. It fails without an exception if an earlier try was applied."""
+    with client.transaction() as transaction:
+        for name in names:
+            transaction.delete(f"{PARENT}/{name}")
 
 
 def _children(client):
